@@ -118,10 +118,8 @@ async fn serve(
     if compose::is_route(api, &request) {
         leader::confirm(master).await?;
         let client = compose::Client { master, term, caller: caller::operator(parts), permissions };
-        let result = Box::pin(client.handle(&request, body)).await;
-        return Ok(respond(
-            result.map_or_else(|it| it, |it| scheduler_api::Response::json(200, &it)),
-        ));
+        let result = Box::pin(client.handle(request, body)).await;
+        return Ok(respond(result.unwrap_or_else(Into::into)));
     }
     if parts.method == Method::GET || parts.method == Method::HEAD {
         leader::confirm(master).await?;
@@ -147,11 +145,12 @@ async fn serve(
         let (api, request) = (resolved_api, resolved);
         PendingChange { api, request, body: Bytes::new(), key: None, permissions }
     } else {
-        let key = change::workload_key(parts, &body);
-        let attachment = match sealed_field((master, term), &permissions, &resolved, &body).await {
-            Ok(attachment) => attachment,
+        let body = match seal_fields((master, term), &permissions, &mut resolved, body).await {
+            Ok(body) => body,
             Err(error) => return Ok(respond(error.into())),
         };
+        // The body no longer has the secrets of a release, of which the key would be a hash.
+        let (key, attachment) = (change::workload_key(parts, &body), resolved.attachment);
         PendingChange {
             api,
             request: Request { attachment, ..request.clone() },
@@ -192,15 +191,14 @@ pub(super) fn respond(response: scheduler_api::Response) -> Response<Body> {
     response
 }
 
-/// Seals the field of a JSON body that the journal must not have in plaintext.
-async fn sealed_field(
-    leader: (&Master, u64),
+/// Attaches the fields of a JSON body that the journal must not have in plaintext, and returns the body to admit.
+async fn seal_fields(
+    (master, term): (&Arc<Master>, u64),
     permissions: &crate::auth::Permissions,
-    request: &Request,
-    body: &Bytes,
-) -> Result<Option<scheduler_api::Attachment>, Error> {
-    match compose::source::attachment(leader, permissions, request, body.clone()).await? {
-        None => webhook_urls::attachment(leader, permissions, request, body).await,
-        source => Ok(source),
-    }
+    request: &mut Request,
+    body: Bytes,
+) -> Result<Bytes, Error> {
+    request.attachment =
+        webhook_urls::attachment((master, term), permissions, request, &body).await?;
+    Box::pin(compose::plaintext::detach((master, term), permissions, request, body)).await
 }

@@ -7,7 +7,8 @@ use bytes::Bytes;
 use controllers::Adapter;
 use controllers::secrets::{Reseal, Secrets};
 use futures::future::BoxFuture;
-use platform_state::secrets::{Replacement, context};
+use platform_state::Sealed;
+use platform_state::secrets::{Command, Replacement, context};
 use protocol::access::Rights;
 use scheduler_api::{Attachment, Error, Request, Upload};
 use scheduler_core::{State, View};
@@ -43,6 +44,25 @@ pub(crate) async fn attachment(
     // Otherwise dry runs would test guesses without a trace.
     let same_as = value.as_ref().and_then(|_| version_with(master, &name, &body));
     Ok(Attachment::Secret { bytes: body.len(), value, same_as })
+}
+
+/// Returns the command that stores a secret of a release. A dry run seals nothing, but does compare the value.
+pub(crate) async fn of_release(
+    (master, term): (&Master, u64),
+    permissions: &Rights,
+    (name, plaintext): (&str, &[u8]),
+    is_dry_run: bool,
+) -> Result<Command, Error> {
+    Upload::check_secret(permissions, name, plaintext.len())?;
+    let value = if is_dry_run {
+        let principal = permissions.principal().unwrap_or_default();
+        tracing::info!(secret = name, principal, "a dry run compares a value with a secret");
+        Sealed { key: 0, bytes: vec![0; plaintext.len()].into() }
+    } else {
+        keys::seal(master, term, &context(name), plaintext).await?
+    };
+    let same_as = version_with(master, name, plaintext);
+    Ok(Command::SetSecret { name: name.into(), value, same_as, deploys: false, force: false })
 }
 
 /// Finds the retained version of a secret that has this plaintext.

@@ -76,25 +76,27 @@ export type Command = { shell: string; }
   | { exec: { arguments?: Array<string>; argv0?: string | null; program: string; }; }
   | { entrypoint: Array<string>; };
 export type ComposePlan = {
-  deploymentId?: string;
-  fits?: boolean;
+  effects?: Array<PlannedEffect>;
+  fits: boolean;
   group: string;
-  ignoredFields?: Array<string>;
-  jobs?: Array<JobChange>;
-  release?: number | null;
+  ignoredFields: Array<string>;
+  jobs: Array<JobChange>;
+  restores: number | null;
   secrets: Array<string>;
-  services?: Array<PlannedService>;
-  steps?: Array<unknown>;
-  version?: string;
+  services: Array<PlannedService>;
+  snapshotAt: string | null;
+  steps: Array<unknown>;
+  version: string;
   warnings: Array<string>;
 };
 export type Composed = {
-  deploymentId?: string;
+  deploymentId?: string | null;
   group: string;
+  isNew: boolean;
   jobs?: Array<JobChange>;
-  release?: number | null;
+  release: number | null;
   secrets: Array<string>;
-  version?: string;
+  version?: string | null;
   warnings: Array<string>;
 };
 export type Condition = {
@@ -425,7 +427,7 @@ export type JobChange = {
   version?: string | null;
   warnings?: Array<string>;
 };
-export type JobChanges = { ignoredFields: Array<string>; jobs: Array<JobChange>; };
+export type JobChanges = { effects?: Array<PlannedEffect>; ignoredFields: Array<string>; jobs: Array<JobChange>; };
 export type JobDefinition = {
   concurrentRuns?: number | null;
   count: number | null;
@@ -607,7 +609,14 @@ export type Placement = {
   priority?: number;
   role?: string | null;
 };
-export type Plan = { fits: boolean; ignoredFields: Array<string>; services: Array<PlannedService>; steps: Array<unknown>; };
+export type Plan = {
+  effects?: Array<PlannedEffect>;
+  fits: boolean;
+  ignoredFields: Array<string>;
+  services: Array<PlannedService>;
+  steps: Array<unknown>;
+};
+export type PlannedEffect = { disruptive: boolean; text: string; };
 export type PlannedService = {
   action: ActionKind;
   changes: Array<FieldChange>;
@@ -728,6 +737,7 @@ export type Release = {
 };
 export type ReleaseKind = "up" | "rollback" | "found" | "unknown";
 export type ReleasePlan = {
+  effects?: Array<PlannedEffect>;
   fits: boolean;
   ignoredFields: Array<string>;
   jobs: Array<JobChange>;
@@ -735,6 +745,7 @@ export type ReleasePlan = {
   services: Array<PlannedService>;
   snapshotAt: string | null;
   steps: Array<unknown>;
+  version: string;
 };
 export type ReleaseState = "waiting"
   | "saving"

@@ -132,3 +132,14 @@ test("a viewer receives no secret in the file, and has no actions", async (conte
     assert.deepEqual(await page.locator("main button").allTextContents(), []);
   }
 });
+
+test("a rollback is rejected if another release has arrived since its plan", async (context) => {
+  const { see, button } = await open(context, OPERATOR, "applications/team/shop?tab=releases");
+  await button("Roll back").click();
+  await see("returns to release", ".plan");
+  const body = JSON.stringify({ name: "shop", namespace: "team", release: 1, file: FILE, variables: "TAG=5" });
+  assert((await cluster.fetch("/api/workloads/compose?force=true", { method: "POST", body })).ok);
+  await button("Confirm").click();
+  await see("Nothing was changed");
+  assert.equal((await web()).image, "shop:5");
+});

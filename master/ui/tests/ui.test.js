@@ -191,6 +191,9 @@ test("a follower's page edits quota and weights, and explains missing offers", a
   await see(/^2.5$/);
   await confirm("Quota", { limits: "cpus:1;mem:512" }, row);
   await see("mem:512");
+  await confirm("Set quota", { role: "eng/web", limits: "disk:64" }, page);
+  await see("disk:64");
+  await see("mem:512");
   await cluster.row("why-not", { framework_id: framework, verdict: "LIMIT" });
   await open(`/frameworks/${framework}?tab=why`);
   await seeOnRefresh(/consumes 1 of its limit of 1 cpus, set by ops at \d{4}-/);

@@ -1,5 +1,7 @@
 //! Requests and responses, without a transport.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use platform_state::Sealed;
 use serde::Serialize;
@@ -32,8 +34,8 @@ pub struct Request {
 /// A raw body after the master has processed it. The plaintext of a secret never reaches an API.
 #[derive(Clone, Debug)]
 pub enum Attachment {
-    /// The source of a release, which is one field of a JSON body.
-    Source(Sealed),
+    /// What the master has taken out of the JSON body of a release.
+    Release(Arc<ReleaseParts>),
     /// The URL of a webhook, which is one field of a JSON body.
     Url(Sealed),
     Secret {
@@ -51,12 +53,42 @@ pub enum Attachment {
     },
 }
 
+/// The sealed fields of a release, and what the master's own translation adds to it.
+#[derive(Debug, Default)]
+pub struct ReleaseParts {
+    pub source: Option<Sealed>,
+    /// They store its secrets and files, and are not authorized yet.
+    pub contents: Vec<platform_state::secrets::Command>,
+    /// The size of their values.
+    pub bytes: usize,
+    pub translation: Option<Translation>,
+}
+
+/// What the response says about a Compose file that the master has translated.
+pub struct Translation {
+    pub group: String,
+    /// The names of the secrets that it gives a value.
+    pub secrets: Vec<String>,
+    pub warnings: Vec<String>,
+    pub locate: Box<Locate>,
+}
+
+/// Converts the path of a field in a request to its place in the Compose file.
+type Locate = dyn Fn(&str) -> Option<String> + Send + Sync;
+
+impl std::fmt::Debug for Translation {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Translation").field("group", &self.group).finish_non_exhaustive()
+    }
+}
+
 impl Attachment {
     /// Returns the size of the body that it replaces.
     pub fn bytes(&self) -> usize {
         match self {
             Self::Secret { bytes, .. } => *bytes,
-            Self::Source(sealed) | Self::Url(sealed) => sealed.bytes.len(),
+            Self::Release(parts) => parts.bytes,
+            Self::Url(sealed) => sealed.bytes.len(),
             Self::File { content, .. } => content.len(),
         }
     }
@@ -98,6 +130,16 @@ impl Request {
             return Err(Error::BadRequest(cause));
         }
         Ok(body)
+    }
+
+    /// Returns the attached parts of a release.
+    pub fn release_parts(&self) -> Option<&ReleaseParts> {
+        if let Some(Attachment::Release(parts)) = &self.attachment { Some(parts) } else { None }
+    }
+
+    /// Returns the Compose file's side of a release that the master has translated itself.
+    pub fn translation(&self) -> Option<&Translation> {
+        self.release_parts()?.translation.as_ref()
     }
 
     /// Splits the path, ignoring empty segments: marathon-python sends `/v2/apps//id`.

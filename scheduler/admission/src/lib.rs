@@ -14,6 +14,7 @@
 //! - `intent`, `membership`, `access`: what a request changes, and its authorization.
 //! - [`secrets`], [`images`]: the permissions for secrets, files and pushed images, and the references to them.
 //! - [`data`]: the guards on the data in group volumes.
+//! - [`references`]: the definitions that name a service of another group.
 
 #![forbid(unsafe_code)]
 
@@ -35,6 +36,7 @@ mod membership;
 mod network;
 pub mod permissions;
 mod reader;
+pub mod references;
 mod restate;
 mod rules;
 pub mod schema;
@@ -44,6 +46,6 @@ pub use access::{authorize, authorize_adoption, authorize_any_change, is_foreign
 pub use container_model::signal;
 pub use context::{Context, Counts, NetworkMode, Options, TaskAccess, state_name};
 pub use error::{Error, FieldError, Report};
-pub use http::{Attachment, Request, Response};
+pub use http::{Attachment, ReleaseParts, Request, Response, Translation};
 pub use intent::{Body, Command, Intent};
 pub use reader::{HeldPorts, Reader, Source, StatedOrigin, default_capacities};

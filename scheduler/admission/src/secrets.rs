@@ -13,6 +13,7 @@ use scheduler_core::{jobs, services};
 
 use crate::context::Context;
 use crate::error::Error;
+use crate::http::Request;
 use crate::intent::Command;
 use crate::permissions::check_administrator;
 
@@ -59,6 +60,28 @@ pub fn authorize(permissions: &Rights, command: &secrets::Command) -> Result<(),
         }
         _ => check_administrator(permissions).map_err(Error::Forbidden),
     }
+}
+
+/// Returns the secrets and files that a release stores, if the principal may store them.
+///
+/// A dry run shows whether a value differs from the stored one, so a release takes only the secrets that the principal
+/// could read in a container anyway.
+pub fn contents_of(context: Context<'_>, request: &Request) -> Result<services::Contents, Error> {
+    let commands = request.release_parts().map_or(&[][..], |parts| &parts.contents);
+    let mut logins = None;
+    for command in commands {
+        authorize(context.permissions, command)?;
+        if let secrets::Command::SetSecret { name, .. } = command
+            && (secrets::is_login(name)
+                || logins.get_or_insert_with(|| pull_secrets(context)).contains(&**name))
+        {
+            let cause =
+                format!("'{name}' is a login to a registry; store it with `mesolith secret set`");
+            return Err(Error::invalid("/secrets", cause));
+        }
+    }
+    let commands = commands.iter().cloned().map(Into::into).collect();
+    Ok(services::Contents { at: context.view.now, commands })
 }
 
 /// Checks that the secrets and files of a command's definitions exist, and that the principal may use those that it
@@ -168,10 +191,18 @@ fn check_secrets(
 
 /// Returns whether a secret is a stored login, or any definition pulls its image with it.
 fn is_pull_secret(context: Context<'_>, spec: &Spec, name: &str) -> bool {
-    let services = context.state.services.values().map(|it| &*it.current.spec);
-    let jobs = context.state.jobs.values().map(|it| &*it.spec.task);
     secrets::is_login(name)
-        || services.chain(jobs).chain([spec]).any(|it| it.template.pulls_with(name))
+        || spec.template.pulls_with(name)
+        || pull_secrets(context).contains(name)
+}
+
+/// Lists the secrets that the current definitions pull their images with.
+fn pull_secrets(context: Context<'_>) -> BTreeSet<&str> {
+    let services = context.state.services.values().map(|it| &*it.current.spec);
+    let specs = services.chain(context.state.jobs.values().map(|it| &*it.spec.task));
+    let containers = specs.flat_map(|spec| &spec.template.containers);
+    let names = containers.filter_map(|it| it.image.as_ref()?.pull_secret.as_deref());
+    names.map(secrets::normalize).collect()
 }
 
 fn check_files<'a>(

@@ -82,7 +82,12 @@ fn parameters(route: &Route) -> Vec<Value> {
             "ifVersion" => (
                 "string",
                 "Rejects the change with 412 unless this is the current version. `none` requires that nothing exists. \
-                 As NAME@VERSION it applies to one service, job or secret, and can be repeated.",
+                 As NAME@VERSION it applies to one service, job or secret, and can be repeated. A release or a rollback \
+                 also takes the `version` of its dry run.",
+            ),
+            "checkout" => (
+                "string",
+                "Identifies the client's directory, as the CLI encodes it. That of another project gets 409.",
             ),
             "deploy" => (
                 "boolean",

@@ -22,7 +22,8 @@ READER = """
     volumes_from: ["row_store:ro"]
     volumes: ["./state:/data"]
 """
-FILE = """
+FILE = (
+    """
 x-common: &common
   image: plain
   init: true
@@ -56,11 +57,14 @@ services:
     deploy: {replicas: 2, update_config: {parallelism: 0, monitor: 0s, failure_action: rollback}}
   outsider:
     <<: *common
-    profiles: [tools]""" + READER + """
+    profiles: [tools]"""
+    + READER
+    + """
 volumes: {rows: }
 networks: {back: }
 secrets: {password: {file: password.txt}}
 """
+)
 
 
 class Project:
@@ -172,6 +176,60 @@ def check_updates(project: Project) -> None:
     assert project.read("reader", "/home/app/seed").split() == rows and project.instances("row-store") == store
 
 
+def check_secrets(project: Project) -> None:
+    """A secret changes only with a release, and an edit in the web UI makes the same release as `up`."""
+
+    def post(query: str, **fields: Any) -> tuple[int, dict]:
+        status, text = project.hosts.request("POST", f"/api/workloads/compose?force=true&{query}", {"name": "vault"} | fields)
+        return status, json.loads(text)
+
+    def deployed() -> list[Any]:
+        paths = ("services/vault/web", "secrets")
+        service, listed = (json.loads(project.hosts.request("GET", f"/api/workloads/{path}")[1]) for path in paths)
+        return [service["spec"], *(it["version"] for it in listed["secrets"] if it["name"] == "vault/key")]
+
+    def up(*flags: str, **options: Any) -> subprocess.CompletedProcess:
+        return project.run("compose", "-p", "vault", "-f", "-", "up", *flags, **({"text": file} | options))
+
+    web = {"image": "plain", "scale": 0, "secrets": ["key"]}
+    file = json.dumps({"services": {"web": web}, "secrets": {"key": {"environment": "KEY"}}})
+    up("-d", KEY="private-good")
+    good, changes = deployed(), project.changes()
+    unpushed = file.replace('"image": "plain"', '"image": "mesolith.internal/vault/web:missing"')
+    assert "secret vault/key gets a new value" in up("--dry-run", KEY="private-wrong").stdout
+    assert "does not exist" in up("-d", text=unpushed, status=1, KEY="private-wrong").stderr
+    for query in ("dryRun=true", ""):
+        assert post(query, file=unpushed, variables="KEY=private-wrong")[0] == 422
+    assert (deployed(), project.changes()) == (good, changes)
+    status, same = post("", file=file, variables="KEY=private-good")
+    assert (status, same["isNew"], deployed()) == (200, False, good) and same["deploymentId"], same
+
+    assert post("", file=file, variables="KEY=private-wrong")[1]["release"] == 2
+    wait("the release", lambda: "deploying" not in project.run("compose", "-p", "vault", "releases").stdout)
+    assert "no changes" in up("-d", KEY="private-wrong").stderr and deployed() != good
+    assert "secret vault/key returns to an earlier value" in project.run("compose", "-p", "vault", "rollback").stderr
+    assert deployed() == good
+    up("-d", KEY="private-wrong")
+    assert post("", file=file, release=3)[0] == 200 and deployed() == good
+    stored = [path.read_bytes() for path in (project.hosts.all[0].work_dir / "master").rglob("*") if path.is_file()]
+    assert not any(b"private-good" in content or b"private-wrong" in content for content in stored)
+    project.run("compose", "-p", "vault", "down")
+
+
+def check_checkouts(project: Project) -> None:
+    """Two projects in directories of the same name stay apart, and a copy is the same project."""
+    shop, blog, copy = (Project(project.hosts, project.hosts.directory / parent / "deploy") for parent in ("store", "blog", "runner"))
+    for each, name in ((shop, "shop"), (blog, "blog"), (copy, "shop")):
+        each.write({"compose.yaml": json.dumps({"services": {"db": {"image": "plain", "scale": 0, "command": name}}})})
+    shop.run("compose", "up", "-d")
+    for words in (("up", "-d"), ("down", "-v"), ("stop",), ("rollback",)):
+        assert "was deployed from store/deploy" in blog.run("compose", *words, status=1).stderr
+    assert "no changes" in copy.run("compose", "up", "-d").stderr
+    copy.write({"compose.yaml": json.dumps({"services": {"renamed": {"image": "plain", "scale": 0}}})})
+    copy.run("compose", "up", "-d", "--remove-orphans")
+    shop.run("compose", "down", "--remove-orphans")
+
+
 def check_volumes(project: Project) -> None:
     project.run("compose", "restart", "row_store")
     rows = project.rows()
@@ -196,5 +254,5 @@ def run(mesolith: str, _: random.Random) -> None:
         first, second = hosts
         second.join(first.init()[0])
         project = Project(hosts, hosts.directory / "shop")
-        for check in (check_first_deployment, check_wrong_values, check_run, check_updates, check_volumes):
+        for check in (check_first_deployment, check_wrong_values, check_run, check_updates, check_volumes, check_secrets, check_checkouts):
             check(project)

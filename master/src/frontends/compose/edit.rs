@@ -1,9 +1,13 @@
 //! Gives an edited Compose file what a master cannot read or build, from the release that it is an edit of.
 
+use bytes::Bytes;
 use compose::{Bundle, Existing, Input, Names, Project, Upload, Workload};
+use platform_state::secrets;
 use scheduler_api::types::ComposeFile;
 use scheduler_api::{Context, Error};
+use scheduler_core::model::Path;
 use scheduler_core::model::releases::Content;
+use scheduler_core::releases::edited_version;
 use scheduler_core::template::{Image, Mount, Template};
 
 use super::source;
@@ -11,6 +15,7 @@ use crate::service::master::Master;
 
 /// The release that is edited.
 pub(super) struct Base<'a> {
+    project: Path,
     content: &'a Content,
     /// With the edited texts.
     pub(super) bundle: Bundle,
@@ -50,17 +55,27 @@ impl<'a> Base<'a> {
         }
         bundle.documents.extend(bundle.files.first().map(|main| (main.clone(), edit.file.clone())));
         let is_lenient = !bundle.is_strict && bundle.has_texts(stored.values());
-        Ok(Some(Self { content: &release.content, bundle, is_lenient }))
+        Ok(Some(Self { project, content: &release.content, bundle, is_lenient }))
     }
 
     fn template(&self, id: &str) -> Option<&'a Template> {
-        let service = id
-            .parse::<scheduler_core::model::Path>()
-            .ok()
-            .and_then(|id| self.content.services.get(&id));
+        let service = id.parse::<Path>().ok().and_then(|id| self.content.services.get(&id));
         service
             .map(|version| &*version.spec.template)
             .or_else(|| Some(&*self.content.jobs.get(id)?.task.template))
+    }
+
+    /// Returns the release's value of a secret, if a later release has replaced it.
+    pub(super) fn secret(
+        &self,
+        master: &Master,
+        context: Context<'_>,
+        name: &str,
+    ) -> Option<Bytes> {
+        let version = edited_version(context.state, &self.project, self.content, name)?;
+        let sealed = context.state.platform.secrets.value(name, version)?;
+        let plaintext = master.keyring.open(&secrets::context(name), sealed).ok()?;
+        Some(Bytes::copy_from_slice(&plaintext))
     }
 
     /// Replaces the deployed mounts by those of the release, which can be an earlier or a failed one.

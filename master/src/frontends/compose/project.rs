@@ -3,14 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use compose::{Diagnostic, Existing, Input, Names, Place, Project, Source, Target, Workload};
-use scheduler_api::types::{ComposeFile, VolumeState, Volumes};
+use compose::{
+    Definition, Diagnostic, Existing, Input, Names, Place, Project, Source, Target, Workload,
+};
+use scheduler_api::types::{ComposeFile, DefineRelease, VolumeState, Volumes};
 use scheduler_api::{Api, Context, Error, Request};
+use scheduler_core::model::Path;
 use scheduler_core::template::{Mount, MountSource};
 use serde_json::json;
-use statemachine::Time;
 
 use super::edit::Base;
+use super::plaintext::Plaintext;
 use crate::service::master::Master;
 
 /// The maximum number of errors in a response.
@@ -18,25 +21,18 @@ const ERRORS_MAX: usize = 50;
 /// The permissions of a config.
 const CONTENT_MODE: u32 = 0o444;
 
-/// A translated project, and the versions that it would replace.
+/// A translated project.
 pub(super) struct Translated {
-    pub(super) group: String,
-    pub(super) snapshot: bool,
-    pub(super) source: Option<String>,
-    pub(super) services: Vec<Workload>,
-    pub(super) jobs: Vec<Workload>,
-    /// The services to delete.
-    pub(super) remove: Vec<String>,
+    pub(super) group: Path,
+    /// It lacks `plaintext`.
+    pub(super) release: DefineRelease,
+    pub(super) plaintext: Plaintext,
+    pub(super) workloads: Vec<Workload>,
     /// The file's services, also those of inactive profiles. They may share volumes.
     pub(super) declared: Vec<String>,
     /// By digest.
     pub(super) files: BTreeMap<String, Bytes>,
-    pub(super) secrets: BTreeMap<String, Bytes>,
-    /// The names of those secrets that do not exist yet.
-    pub(super) new_secrets: Vec<String>,
     pub(super) warnings: Vec<String>,
-    /// The values of `ifVersion` for the services, and for the jobs.
-    pub(super) conditions: (Vec<String>, Vec<String>),
 }
 
 fn invalid(errors: &[Diagnostic]) -> Error {
@@ -87,6 +83,7 @@ fn reject_build(project: &Project, service: &str) -> Result<(), Error> {
 
 /// Returns the values of the secrets to store. Those that the edited release had keep their value.
 fn secrets(
+    (master, context): (&Master, Context<'_>),
     project: &Project,
     names: &Names,
     base: Option<&Base<'_>>,
@@ -100,7 +97,11 @@ fn secrets(
     let given = all.iter().filter(|secret| {
         matches!(secret.source, Source::Content(_)) || !kept.contains(&secret.name)
     });
-    given.map(|secret| Ok((secret.name.clone(), content(&secret.source, &secret.place)?))).collect()
+    let given =
+        given.map(|secret| Ok((secret.name.clone(), content(&secret.source, &secret.place)?)));
+    let earlier =
+        kept.iter().filter_map(|name| Some((name.clone(), base?.secret(master, context, name)?)));
+    earlier.map(Ok).chain(given).collect()
 }
 
 /// Returns the project's volumes and mounts that the principal may view.
@@ -179,14 +180,37 @@ fn complete(
     Ok(files)
 }
 
-fn condition(name: &str, version: Option<Time>) -> String {
-    format!("{name}@{}", version.map_or_else(|| "none".into(), history::moment_text))
+/// Lists the services and the jobs to remove. Without `removes_orphans`, it warns of those that the file lacks instead.
+fn obsolete(
+    context: Context<'_>,
+    (project, names, workloads): (&Project, &Names, &[Workload]),
+    removes_orphans: bool,
+    warnings: &mut Vec<String>,
+) -> (Vec<String>, Vec<String>) {
+    let mut is_obsolete = |id: &String| {
+        let is_orphan = names.is_orphan(&project.service_names, id);
+        if is_orphan && !removes_orphans {
+            warnings.push(format!("the file has no service for {id}, which keeps running"));
+        }
+        is_orphan && removes_orphans || workloads.iter().any(|own| own.replaces(names, id))
+    };
+    let services = context.state.services.values().filter(|it| {
+        !it.is_removed && names.of_service(it.id.as_str()).is_some() && context.may_view_service(it)
+    });
+    let jobs = context.state.jobs.values();
+    let jobs = jobs.filter(|it| {
+        !it.is_removed && names.of_job(&it.name).is_some() && context.may_view_job(it)
+    });
+    (
+        services.map(|it| it.id.to_string()).filter(&mut is_obsolete).collect(),
+        jobs.map(|it| it.name.to_string()).filter(is_obsolete).collect(),
+    )
 }
 
 impl Translated {
     pub(super) fn of(master: &Master, context: Context<'_>, body: &[u8]) -> Result<Self, Error> {
         scheduler_api::authorize_any_change(context)?;
-        let (pasted, state) = (parse(body)?, context.state);
+        let pasted = parse(body)?;
         let base = Base::of(master, context, &pasted)?;
         let (project, base) = (load(&pasted, base.as_ref())?, base.as_ref());
         let names = Names::new(pasted.namespace.as_deref(), &project.name);
@@ -201,60 +225,37 @@ impl Translated {
         }
         let mut application = project.translate(&target).map_err(|it| invalid(&it))?;
         let files = complete(&project, base, &mut application.workloads)?;
-        let secrets = secrets(&project, &names, base, &application.secrets)?;
+        let secrets = secrets((master, context), &project, &names, base, &application.secrets)?;
         let diagnostics = project.warnings.iter().chain(&application.warnings);
         let mut warnings: Vec<String> =
             diagnostics.chain(&application.notes).map(ToString::to_string).collect();
-        let (jobs, services): (Vec<_>, Vec<_>) =
-            application.workloads.into_iter().partition(|it| !it.kind.is_service());
-        let own = state.services.values().filter(|it| {
-            !it.is_removed
-                && names.of_service(it.id.as_str()).is_some()
-                && context.may_view_service(it)
-        });
-        let mut kept: BTreeSet<_> =
-            project.service_names.iter().map(|it| names.service(it)).collect();
-        for job in &jobs {
-            kept.remove(&names.service(&job.name));
-        }
-        let is_declared = |id: &String| kept.contains(id);
-        let mut remove: Vec<String> =
-            own.map(|it| it.id.to_string()).filter(|it| !is_declared(it)).collect();
-        if !pasted.remove_orphans {
-            let warning = |id| format!("the file has no service for {id}, which keeps running");
-            warnings.extend(remove.drain(..).map(warning));
-        }
-        let version = |id: &str| Some(state.service(&id.parse().ok()?)?.current.at);
-        let affected = services.iter().map(|it| &it.id).chain(&remove);
-        let conditions = (
-            affected.map(|it| condition(it, version(it))).collect(),
-            jobs.iter()
-                .map(|it| condition(&it.id, state.job(&it.id).map(|it| it.defined_at)))
-                .collect(),
-        );
-        let is_new = |name: &&String| !state.platform.secrets.secrets.contains_key(name.as_str());
-        let new_secrets = secrets.keys().filter(is_new).cloned().collect();
-        let declared = project.service_names.iter().map(|name| names.service(name));
-        let declared = declared.filter(is_declared).collect();
-        Ok(Self {
-            snapshot: pasted.snapshot,
-            source: Some(json!(project.release_source(target.is_lenient)).to_string())
-                .filter(|text| text.len() <= platform_state::projects::SOURCE_BYTES_MAX),
-            group: names.group(),
-            services,
-            jobs,
+        let (workloads, group) = (application.workloads, super::source::project(&names.group())?);
+        context.authorize_releases(&group)?;
+        let (remove, remove_jobs) =
+            obsolete(context, (&project, &names, &workloads), pasted.remove_orphans, &mut warnings);
+        let mut release = DefineRelease {
             remove,
+            remove_jobs,
+            snapshot: pasted.snapshot,
+            ..DefineRelease::default()
+        };
+        for workload in &workloads {
+            match workload.definition.clone() {
+                Definition::Service(service) => release.services.push(service),
+                Definition::Job(job) => release.jobs.push(job),
+            }
+        }
+        let source = Some(json!(project.release_source(target.is_lenient)).to_string())
+            .filter(|text| text.len() <= platform_state::projects::SOURCE_BYTES_MAX);
+        let declared = project.service_names.iter().map(|name| names.service(name)).collect();
+        Ok(Self {
+            group,
+            release,
+            plaintext: Plaintext { source, secrets },
+            workloads,
             declared,
             files,
-            secrets,
-            new_secrets,
             warnings,
-            conditions,
         })
-    }
-
-    /// Identifies the versions of all that it changes.
-    pub(super) fn version(&self) -> String {
-        blake3::hash(json!(self.conditions).to_string().as_bytes()).to_hex()[..32].to_owned()
     }
 }

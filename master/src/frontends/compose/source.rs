@@ -1,64 +1,38 @@
 //! Seals the source of a release, and opens it for those who may view or edit it.
 
-use bytes::Bytes;
 use compose::Bundle;
+use platform_state::Sealed;
 use platform_state::projects::{SOURCE_BYTES_MAX, Sources};
 use scheduler_api::types::{SourceFile, StoredSource};
-use scheduler_api::{Attachment, Context, Error, Request};
+use scheduler_api::{Context, Error, Request};
 use scheduler_core::model::releases::Release;
 use scheduler_core::model::{Path, PathError};
 
-use crate::auth::Permissions;
-use crate::service::builtin::Snapshot;
 use crate::service::keys;
 use crate::service::master::Master;
 
-/// The part of a request for a release that must not reach the journal as it is.
-#[derive(serde::Deserialize)]
-struct Plaintext {
-    source: Option<String>,
-}
-
-/// Seals the source in a request of the typed API, if that starts a release. A release does not need its source, so a
-/// cluster that cannot seal deploys without one.
-pub(in crate::frontends) async fn attachment(
+/// Seals the source of a release. A release does not need it, so a cluster that cannot seal deploys without one.
+pub(super) async fn seal(
     (master, term): (&Master, u64),
-    permissions: &Permissions,
-    request: &Request,
-    body: Bytes,
-) -> Result<Option<Attachment>, Error> {
-    let ("PUT", ["releases", id @ ..]) = (request.method.as_str(), &request.segments()[..]) else {
-        return Ok(None);
-    };
-    let Ok(project) = id.join("/").parse::<Path>() else { return Ok(None) };
-    Snapshot::latest(master).context(master, permissions).authorize_releases(&project)?;
-    let parsed =
-        tokio::task::spawn_blocking(move || serde_json::from_slice::<Plaintext>(&body)).await;
-    let Ok(Ok(Plaintext { source: Some(source) })) = parsed else { return Ok(None) };
-    if source.len() > SOURCE_BYTES_MAX {
-        return Err(Error::invalid(
-            "/source",
-            format!("must be at most {} MiB", SOURCE_BYTES_MAX >> 20),
-        ));
-    } else if request.flag("dryRun", false)? {
-        return Ok(None);
-    }
+    project: &Path,
+    source: &str,
+) -> Option<Sealed> {
     // Sealing it again would give other bytes, so an unchanged project would write to the journal.
     let (machines, context) = (master.committed.machines(), Sources::context(project.as_str()));
-    let current = machines.scheduler.projects.get(&project).and_then(|history| history.current);
+    let current = machines.scheduler.projects.get(project).and_then(|history| history.current);
     let stored = current.and_then(|number| {
         machines.scheduler.platform.projects.sources.get(project.as_str(), number)
     });
     if let Some(stored) = stored
         && master.keyring.open(&context, stored).is_ok_and(|text| text[..] == *source.as_bytes())
     {
-        return Ok(Some(Attachment::Source(stored.clone())));
+        return Some(stored.clone());
     }
     let sealed = keys::seal(master, term, &context, source.as_bytes()).await;
     let sealed = sealed.inspect_err(
         |error| tracing::warn!(%project, %error, "cannot store the source of a release"),
     );
-    Ok(sealed.ok().map(Attachment::Source))
+    sealed.ok()
 }
 
 pub(super) fn project(id: &str) -> Result<Path, Error> {

@@ -39,8 +39,11 @@ export async function prepare<P = AnyPlan>(request: Request): Promise<Planned<P>
   return attempt(false).catch((error) => (error instanceof ApiError && error.isLocked ? attempt(true) : Promise.reject(error)));
 }
 
-export async function apply({ request, supersedes }: Planned<unknown>, extra: Params = {}): Promise<AnyStart> {
-  return (await send<AnyStart>(request, { ...extra, force: supersedes ? "true" : null })) ?? {};
+/** Submits a request. A release is rejected unless it still has the plan that the user saw. */
+export async function apply({ request, plan, supersedes }: Planned<unknown>): Promise<AnyStart> {
+  const { steps, version } = plan as AnyPlan;
+  const condition: Params = steps && version ? { ifVersion: version } : {};
+  return (await send<AnyStart>(request, { ...condition, force: supersedes ? "true" : null })) ?? {};
 }
 
 /** Tracks one asynchronous step at a time, with its error. */

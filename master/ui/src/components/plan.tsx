@@ -8,7 +8,7 @@ import { Time } from "./basics";
 /** The response to a dry run. */
 export type AnyPlan = Partial<Plan & JobChanges & ReleasePlan>;
 
-const ACTIONS: Record<string, string> = { start: "Create", scale: "Change without a restart", restart: "Rolling update", stop: "Remove" };
+const ACTIONS: Record<string, string> = { start: "Create", scale: "Change", restart: "Change", stop: "Remove" };
 const JOB_ACTIONS: Record<string, string> = { created: "Create", updated: "Change", unchanged: "Unchanged" };
 
 const isObject = (value: unknown): value is Record<string, unknown> => typeof value === "object" && value !== null;
@@ -96,7 +96,8 @@ function JobPlan({ job }: { job: JobChange }): VNode {
   );
 }
 
-export function PlanView({ plan: { services = [], jobs = [], ignoredFields = [], restores, snapshotAt } }: { plan: AnyPlan }): VNode {
+export function PlanView({ plan }: { plan: AnyPlan }): VNode {
+  const { services = [], jobs = [], ignoredFields = [], effects = [], restores, snapshotAt } = plan;
   return (
     <div class="plan">
       {restores && (
@@ -104,11 +105,16 @@ export function PlanView({ plan: { services = [], jobs = [], ignoredFields = [],
           The application returns to <b>release {restores}</b>.{!snapshotAt && " Its volumes keep their current data."}
         </p>
       )}
-      {restores && snapshotAt && (
-        <p class="notice bad">
-          It stops while its volumes return to the snapshot of <Time value={snapshotAt} />. Newer data is discarded.
+      {snapshotAt && (
+        <p>
+          The snapshot is of <Time value={snapshotAt} />.
         </p>
       )}
+      {effects.map(({ text, disruptive }) => (
+        <p key={text} class={disruptive ? "notice warn" : undefined}>
+          {sentence(`${text}.`)}
+        </p>
+      ))}
       <Warnings tone="bad" texts={ignoredFields.map((it) => `the unknown field ${it} has no effect; check its spelling`)} />
       {services.map((it) => (
         <ServicePlan key={it.id} service={it} />

@@ -18,16 +18,29 @@ interface Props {
 
 /** Without `to`, the master chooses the release, as for `mesolith compose rollback`. */
 export function RollBack({ group, releases, to }: Props & { to?: number }): VNode {
-  const hasSnapshot = releases.some((release) => release.snapshotAt && release.number > (to ?? 0));
-  const fields = hasSnapshot && (
-    <label class="check">
-      <input type="checkbox" name="withData" /> Also return the volumes to their snapshot, which discards newer data
-    </label>
+  const saved = releases.filter((release) => release.snapshotAt && !release.withData && release.number > (to ?? 0));
+  const fields = saved.length > 0 && (
+    <>
+      <label class="check">
+        <input type="checkbox" name="withData" /> Also return the volumes to their snapshot, which discards newer data
+      </label>
+      <label>
+        Snapshot, if several fit
+        <select name="snapshotOf">
+          <option value="">The only one that fits</option>
+          {saved.map(({ number }) => (
+            <option key={number} value={number}>
+              From before release {number}
+            </option>
+          ))}
+        </select>
+      </label>
+    </>
   );
-  const build = ({ withData }: Form): Request => ({
+  const build = ({ withData, snapshotOf }: Form): Request => ({
     method: "POST",
     path: `releases/${groupPath(group)}/rollback`,
-    body: { to, withData: !!withData },
+    body: { to, withData: !!withData, snapshotOf: withData && snapshotOf ? Number(snapshotOf) : undefined },
   });
   return <Change label={to ? "Roll back to this" : "Roll back"} subject={group} fields={fields} build={build} />;
 }

@@ -41,18 +41,13 @@ function show({ plan }: Planned<ComposePlan>): VNode {
         </p>
       ))}
       <PlanView plan={{ ...plan, jobs }} />
-      {plan.secrets.map((it) => (
-        <p key={it}>
-          The secret <b>{it}</b> is stored. A new value restarts its services.
-        </p>
-      ))}
-      {!plan.services?.length && !jobs?.length && <p>{sentence(`no definition in ${plan.group} changes.`)}</p>}
+      {!plan.effects?.length && !jobs?.length && <p>{sentence(`nothing in ${plan.group} changes.`)}</p>}
     </>
   );
 }
 
 async function confirm(planned: Planned<ComposePlan>): Promise<void> {
-  await apply(planned, { ifVersion: planned.plan.version });
+  await apply(planned);
   location.assign(applicationLink(planned.plan.group));
 }
 

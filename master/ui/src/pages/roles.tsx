@@ -1,6 +1,6 @@
 // The role tree, with editors for weights and quota.
 import type { VNode } from "preact";
-import { call } from "../api";
+import { call, get } from "../api";
 import { Action } from "../components/action";
 import { Chips } from "../components/basics";
 import { ALLOCATION, ClusterTable, type Column, SHARE } from "../components/table";
@@ -33,15 +33,18 @@ function quantities(text: string): Record<string, { value: number }> {
 }
 
 function Quota({ role }: { role?: Role }): VNode {
-  const run = (form: Record<string, string>): Promise<void> =>
-    call("UPDATE_QUOTA", {
-      force: !!form.force,
-      quota_configs: [{ role: role?.role ?? form.role, guarantees: quantities(form.guarantees), limits: quantities(form.limits) }],
-    });
+  const run = async (form: Record<string, string>): Promise<void> => {
+    // The call replaces a quota as a whole, and this form has not shown the role's current one.
+    const listed = role ? [] : (await get<{ items: Role[] }>("roles", { role: form.role })).items;
+    const current = listed.find((it) => it.role === form.role);
+    const [guarantees, limits] = (["guarantees", "limits"] as const).map((key) => quantities(`${current?.[key] ?? ""};${form[key]}`));
+    return call("UPDATE_QUOTA", { force: !!form.force, quota_configs: [{ role: role?.role ?? form.role, guarantees, limits }] });
+  };
   return (
     <Action needs="quota" label={role ? "Quota" : "Set quota"} subject={role?.role ?? "new role"} run={run}>
       <p>
-        Write amounts as <code>cpus:8;mem:4096</code>, with memory and disk in MB. Clear both fields to remove the quota.
+        Write amounts as <code>cpus:8;mem:4096</code>, with memory and disk in MB.{" "}
+        {role ? "Clear both fields to remove the quota." : "The role keeps the amounts that you omit."}
       </p>
       {!role && (
         <label>

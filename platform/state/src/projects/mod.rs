@@ -1,6 +1,7 @@
 //! What a Compose project retains apart from its workloads: the digests of its pulled images, and the hosts on which its
 //! removed services have left files. A project is named by its group, such as `/shop`.
 
+mod checkouts;
 mod sources;
 #[cfg(test)]
 mod tests;
@@ -11,6 +12,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use statemachine::Time;
 
+pub use self::checkouts::Checkouts;
 pub use self::sources::{SOURCE_BYTES_MAX, Sources};
 use crate::namespaces::prefix_of;
 use crate::{Facts, Rejection};
@@ -42,6 +44,9 @@ pub struct Project {
     pub homes: BTreeMap<String, Home>,
     /// Whether it neither reaches other projects, nor they it.
     pub is_isolated: bool,
+    /// Where it was deployed from. Without any, every checkout may change it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub checkouts: Option<Checkouts>,
 }
 
 /// The host paths that a service has written to.
@@ -58,6 +63,7 @@ pub enum Record {
     Image { name: String, digest: Option<String> },
     Home { service: String, home: Option<Home> },
     Isolation { is_isolated: bool },
+    Checkouts { checkouts: Option<Checkouts> },
 }
 
 named! {
@@ -154,7 +160,13 @@ impl Record {
             Self::Home { home: Some(home), .. } if home.hosts.is_empty() => {
                 Err("a service needs at least one host")
             }
-            Self::Image { .. } | Self::Home { .. } | Self::Isolation { .. } => Ok(()),
+            Self::Checkouts { checkouts: Some(checkouts) } if !checkouts.is_valid() => {
+                Err("a checkout has an empty or an overlong name")
+            }
+            Self::Image { .. }
+            | Self::Home { .. }
+            | Self::Isolation { .. }
+            | Self::Checkouts { .. } => Ok(()),
         }
     }
 }
@@ -177,6 +189,9 @@ impl Project {
             Record::Isolation { is_isolated } => {
                 std::mem::replace(&mut self.is_isolated, *is_isolated) != *is_isolated
             }
+            Record::Checkouts { checkouts } => {
+                std::mem::replace(&mut self.checkouts, checkouts.clone()) != *checkouts
+            }
         }
     }
 
@@ -185,8 +200,10 @@ impl Project {
         let of_homes = self.homes.values().flat_map(|home| home.paths.iter().chain(&home.hosts));
         let texts =
             self.images.keys().chain(self.images.values()).chain(self.homes.keys()).chain(of_homes);
+        let texts = texts.chain(self.checkouts.iter().flat_map(Checkouts::entries));
         texts.map(|text| text.len() + TEXT_OVERHEAD).sum::<usize>()
-            + name.len() * (self.images.len() + self.homes.len())
+            + name.len()
+                * (self.images.len() + self.homes.len() + usize::from(self.checkouts.is_some()))
             + usize::from(self.is_isolated) * (name.len() + TEXT_OVERHEAD)
     }
 }
@@ -229,6 +246,9 @@ impl Event {
                 facts.extend(digest.clone().map(|digest| ("digest", digest)));
             }
             Record::Isolation { is_isolated } => facts.push(("isolated", is_isolated.to_string())),
+            Record::Checkouts { checkouts } => {
+                facts.extend(checkouts.as_ref().map(|all| ("checkout", all.latest().to_owned())));
+            }
             Record::Home { service, home } => {
                 facts.push(("name", service.clone()));
                 facts.extend(home.as_ref().map(|home| ("hosts", home.hosts.join(","))));

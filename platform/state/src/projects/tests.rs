@@ -2,7 +2,7 @@
 
 use statemachine::Time;
 
-use super::{Command, GROUP_BYTES_MAX, Record};
+use super::{Checkouts, Command, GROUP_BYTES_MAX, Record};
 use crate::{Rejection, State, namespaces};
 
 fn image(name: &str, digit: Option<&str>) -> Record {
@@ -44,4 +44,45 @@ fn a_namespace_has_its_own_limit_and_loses_its_records() {
     assert_eq!(change(&mut state, "/team2/blog", large), Ok(1));
     state.apply(Time(2), &namespaces::Event::NamespaceDeleted { name: "team".into() }.into());
     assert!(state.projects.projects.keys().map(|name| &**name).eq(["/team2/blog"]));
+}
+
+fn checkout(repository: &str, directory: &str, files: &str) -> Checkouts {
+    let list = |text: &str| text.split_whitespace().map(str::to_owned).collect();
+    Checkouts { repositories: list(repository), directories: list(directory), files: list(files) }
+}
+
+#[test]
+fn checkouts_of_one_project_recognize_each_other() {
+    let (plain, cloned) =
+        (checkout("", "shop/deploy", "a"), checkout("acme/shop/deploy", "work/deploy", "a"));
+    for (first, second, is_same) in [
+        (&plain, checkout("", "shop/deploy", "edited"), true),
+        (&plain, checkout("", "copy/deploy", "a"), true),
+        (&plain, checkout("acme/shop/deploy", "ci/deploy", "edited"), true),
+        (&plain, checkout("", "blog/deploy", "b"), false),
+        (&plain, checkout("acme/workshop/deploy", "ci/deploy", "b"), false),
+        (&cloned, checkout("acme/shop/deploy", "ci/deploy", "edited"), true),
+        (&cloned, checkout("ann/shop/deploy acme/shop/deploy", "fork/deploy", "edited"), true),
+        (&cloned, checkout("acme/blog/deploy", "work/deploy", "a"), false),
+        (&cloned, checkout("acme/shop/blog/deploy", "blog/deploy", "b"), false),
+    ] {
+        assert_eq!(first.is_same_project(&second), is_same, "{second:?}");
+        assert_eq!(second.is_same_project(first), is_same, "{second:?}");
+    }
+}
+
+#[test]
+fn many_checkouts_displace_only_the_oldest_entries() {
+    let mut all = Checkouts::default();
+    for number in 0..20 {
+        all.add(&checkout("acme/shop", &format!("{number}/shop"), "a"));
+    }
+    assert_eq!(
+        all,
+        checkout(
+            "acme/shop",
+            "12/shop 13/shop 14/shop 15/shop 16/shop 17/shop 18/shop 19/shop",
+            "a"
+        )
+    );
 }

@@ -25,7 +25,7 @@ pub(super) struct Basis {
     store: Option<u64>,
     /// The pushed images that it names, and that existed.
     images: Vec<String>,
-    /// The releases that a rollback has chosen from.
+    /// The releases that a rollback has chosen from, or that a plan describes.
     releases: Option<(Path, Option<Arc<History>>)>,
 }
 
@@ -45,7 +45,7 @@ impl Basis {
             Command::Services(services::Command::StartRelease(proposal)) => {
                 services.extend(proposal.request.services.iter().map(|service| &service.id));
                 jobs.extend(proposal.request.jobs.iter().map(|(name, _)| name));
-                releases = proposal.request.undoes.map(|_| {
+                releases = (is_conditional || proposal.request.undoes.is_some()).then(|| {
                     (proposal.project.clone(), state.projects.get(&proposal.project).cloned())
                 });
             }
@@ -104,7 +104,7 @@ impl Basis {
     }
 }
 
-fn specs(command: &Command) -> Vec<&Spec> {
+pub(super) fn specs(command: &Command) -> Vec<&Spec> {
     match command {
         Command::Services(services::Command::Change(change)) => {
             change.services.iter().map(|it| &*it.spec).collect()

@@ -64,6 +64,15 @@ pub(super) fn is_conditional(request: &Request) -> bool {
     request.parameters(PARAMETER).next().is_some()
 }
 
+/// Lists the current version of each service and job that a command changes.
+pub(super) fn versions(
+    context: Context<'_>,
+    command: &Command,
+    events: &[Event],
+) -> Vec<(String, Option<Time>)> {
+    subjects(context, command, events).iter().map(|it| (it.name.to_owned(), it.version)).collect()
+}
+
 /// Lists what a command defines or deletes, or else what its events affect.
 fn subjects<'a>(
     context: Context<'a>,

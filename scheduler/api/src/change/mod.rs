@@ -9,6 +9,7 @@ mod basis;
 mod condition;
 mod oversize;
 mod parts;
+mod release;
 mod reply;
 
 use std::sync::Arc;
@@ -24,6 +25,7 @@ use scheduler_core::{Event, State, View, jobs};
 use serde_json::json;
 
 use self::basis::Basis;
+use self::release::{Admitted, Contract};
 use self::reply::Success;
 use crate::dispatch::Api;
 use crate::handlers::adoption;
@@ -95,8 +97,24 @@ pub fn prepare(
     }
     check_spelling(&request).map_err(|it| api.error(it))?;
     request.body = Request::parse_body(call.body).map_err(|it| api.error(it))?;
+    let staged = release::stage(context, &request).map_err(|it| api.error(it))?;
+    let admitted = Context { state: staged.as_ref().unwrap_or(context.state), ..context };
+    prepare_staged(admitted, context.state, (api, request), call.key, ports)
+}
+
+/// Continues [`prepare`] in a context that has the contents of a release, which the state `stored` lacks.
+fn prepare_staged(
+    context: Context<'_>,
+    stored: &State,
+    (api, mut request): (Api, Request),
+    key: Option<Arc<str>>,
+    ports: &HeldPorts,
+) -> Result<Box<Prepared>, Response> {
     let mut reader = Reader::new(context, ports);
     let intent = api.translate(&mut reader, &request);
+    let is_conditional = condition::is_conditional(&request);
+    let is_release = intent.as_ref().is_ok_and(|it| it.body == Body::Release);
+    let contract = is_release.then(|| Contract::take(&mut request));
     let bytes = reader.bytes() + request.attachment.as_ref().map_or(0, Attachment::bytes);
     let request = Request { body: json!(null), ..request };
     let checked = reader.finish().and_then(|(ignored, ports)| {
@@ -104,27 +122,30 @@ pub fn prepare(
         if request.flag("forceUnsatisfiable", false)? {
             oversize::unlock(context, &mut command);
         }
-        let events = check_parts(context, &request, &command)?;
-        Ok((
-            command,
-            Success::new(status, body),
-            events,
-            ignored,
-            ports,
-            request.flag("dryRun", false)?,
-        ))
+        let events = check_parts(context, stored, &request, &command)?;
+        let is_dry_run = request.flag("dryRun", false)?;
+        Ok((command, Success::new(status, body), events, ignored, ports, is_dry_run))
     });
     let (command, mut success, events, ignored_fields, ports, is_dry_run) =
-        checked.map_err(|it| api.error(it))?;
+        checked.map_err(|it| api.error(release::locate(&request, it)))?;
+    if let Some(contract) = contract {
+        let admitted =
+            Admitted { context, stored, request: &request, command: &command, events: &events };
+        contract.check(admitted).map_err(|it| api.error(it))?;
+        if is_dry_run {
+            return Err(contract.plan(admitted));
+        }
+        success.composed = admitted.composed().map(Box::new);
+    }
     match &command {
         Command::Jobs(jobs::Command::Change { defined, .. })
             if is_dry_run || success.body == Body::Jobs =>
         {
             let jobs = plans::of_jobs(context, defined, &events, is_dry_run);
-            success = Success::new(200, Body::Json(json!(JobChanges { jobs, ignored_fields })));
-        }
-        Command::Services(services::Command::StartRelease(proposal)) if is_dry_run => {
-            return Err(Response::json(200, &parts::plan(context, proposal, events)));
+            let effects =
+                if is_dry_run { plans::effects_on_jobs(context, &events) } else { Vec::new() };
+            success =
+                Success::new(200, Body::Json(json!(JobChanges { jobs, ignored_fields, effects })));
         }
         Command::Services(command)
             if is_dry_run && !matches!(command, services::Command::Adopt(_)) =>
@@ -137,8 +158,8 @@ pub fn prepare(
     if is_dry_run {
         return Err(success.respond(context, &request, next_run(context.state, &command)));
     }
-    let basis = Basis::of(context.state, &command, &events, condition::is_conditional(&request));
-    let receipt = call.key.map(|it| (it, success.encode()));
+    let basis = Basis::of(stored, &command, &events, is_conditional);
+    let receipt = key.map(|it| (it, success.encode()));
     Ok(Box::new(Prepared {
         api,
         request,
@@ -151,9 +172,10 @@ pub fn prepare(
     }))
 }
 
-/// Checks each part of a command, and a release as a whole.
+/// Checks each part of a command, and a release as a whole. The state `stored` lacks the contents of that release.
 fn check_parts(
     context: Context<'_>,
+    stored: &State,
     request: &Request,
     command: &Command,
 ) -> Result<Vec<Event>, Error> {
@@ -163,21 +185,16 @@ fn check_parts(
     }
     if let Command::Services(services::Command::StartRelease(proposal)) = command {
         let author = context.permissions.principal().map(Into::into);
-        scheduler_core::releases::decide(
-            context.state,
-            context.view,
-            0,
-            proposal,
-            author.as_ref(),
-            None,
-        )?;
+        scheduler_core::releases::decide(stored, context.view, 0, proposal, author.as_ref(), None)?;
     }
     Ok(events)
 }
 
 /// Admits a command, and checks the conditions of its request and what it does to data.
 fn check(context: Context<'_>, request: &Request, command: &Command) -> Result<Vec<Event>, Error> {
-    let events = admit(context, command, request.flag("dryRun", false)?);
+    // A client may upload files and images after its dry run, unless the master has translated its file.
+    let may_upload = request.flag("dryRun", false)? && request.translation().is_none();
+    let events = admit(context, command, may_upload);
     // A client must learn of another's change before it overrides that deployment's lock.
     if matches!(events, Ok(_) | Err(Error::Locked(_))) {
         condition::check(context, request, command, events.as_deref().unwrap_or_default())?;
@@ -192,7 +209,7 @@ fn check(context: Context<'_>, request: &Request, command: &Command) -> Result<V
 }
 
 /// Authorizes a command, and returns the events that it would cause.
-fn admit(context: Context<'_>, command: &Command, is_dry_run: bool) -> Result<Vec<Event>, Error> {
+fn admit(context: Context<'_>, command: &Command, may_upload: bool) -> Result<Vec<Event>, Error> {
     if let Command::Services(services::Command::Platform(platform_state::Command::Secrets(it))) =
         command
     {
@@ -200,8 +217,8 @@ fn admit(context: Context<'_>, command: &Command, is_dry_run: bool) -> Result<Ve
         return decide(context, command);
     }
     let events = authorize(context, command, || decide(context, command))?;
-    secrets::check_references(context, command, is_dry_run)?;
-    scheduler_admission::images::check_references(context, command, is_dry_run)?;
+    secrets::check_references(context, command, may_upload)?;
+    scheduler_admission::images::check_references(context, command, may_upload)?;
     Ok(events)
 }
 

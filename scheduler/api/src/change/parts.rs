@@ -2,14 +2,10 @@
 
 use std::borrow::Cow;
 
-use routes::types::ReleasePlan;
-use scheduler_admission::json::timestamp;
-use scheduler_admission::{Command, Context, Request};
-use scheduler_core::services::{self, Proposal};
-use scheduler_core::{Event, jobs};
+use scheduler_admission::{Command, Request};
+use scheduler_core::{jobs, services};
 
 use super::condition;
-use crate::views::plans;
 
 /// Returns the parts of a command, each with the parameters that apply to it. Any other command is its own only part.
 pub(super) fn of<'a>(
@@ -39,16 +35,4 @@ pub(super) fn of<'a>(
         })));
     }
     parts
-}
-
-/// Renders the dry run of a release, given the events of its parts.
-pub(super) fn plan(context: Context<'_>, proposal: &Proposal, events: Vec<Event>) -> ReleasePlan {
-    let (of_jobs, of_services): (Vec<_>, Vec<_>) =
-        events.into_iter().partition(|event| event.job().is_some());
-    ReleasePlan {
-        plan: plans::of_services(context, &of_services, Vec::new()),
-        jobs: plans::of_jobs(context, &proposal.request.jobs, &of_jobs, true),
-        restores: proposal.kind.restores(),
-        snapshot_at: proposal.request.data.as_ref().map(|snapshot| timestamp(snapshot.at)),
-    }
 }

@@ -1,6 +1,6 @@
 //! Renders the response to a change that succeeded, also for its retries.
 
-use routes::types::{Started, StartedRelease, StartedRun};
+use routes::types::{Composed, Started, StartedRelease, StartedRun};
 use scheduler_admission::json::timestamp;
 use scheduler_admission::{Body, Context, Request, Response};
 use scheduler_core::model::Reply;
@@ -18,11 +18,14 @@ pub(super) struct Success {
     /// Why the run that the request has created cannot start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) unsatisfiable: Option<String>,
+    /// The response to a Compose file. Its route stores no receipt.
+    #[serde(skip)]
+    pub(super) composed: Option<Box<Composed>>,
 }
 
 impl Success {
     pub(super) fn new(status: u16, body: Body) -> Self {
-        Self { status, body, unsatisfiable: None }
+        Self { status, body, unsatisfiable: None, composed: None }
     }
 
     /// Returns the form that a receipt stores. The lists of a large body are left empty.
@@ -72,10 +75,17 @@ impl Success {
                 } else {
                     (None, false)
                 };
-                Response::json(
-                    self.status,
-                    &StartedRelease { release, is_new, deployment_id, version },
-                )
+                let started = StartedRelease { release, is_new, deployment_id, version };
+                match self.composed {
+                    None => Response::json(self.status, &started),
+                    Some(mut composed) => {
+                        if is_new || started.deployment_id.is_some() {
+                            composed.started = started;
+                        }
+                        composed.started.release = release;
+                        Response::json(self.status, &composed)
+                    }
+                }
             }
             Body::Run => {
                 Response::json(self.status, &StartedRun { run, unsatisfiable: self.unsatisfiable })

@@ -1,6 +1,7 @@
 //! The handlers of the typed API.
 
 pub(crate) mod adoption;
+mod closing;
 mod containers;
 mod deployments;
 mod drains;

@@ -5,13 +5,14 @@ use routes::types::{ChangeProject, HostPaths, ProjectRecords};
 use scheduler_admission::permissions::{check_administrator, may_change_path};
 use scheduler_admission::{Body, Context, Error, Intent, Reader, Request};
 use scheduler_core::model::{Path, PathError};
-use scheduler_core::services;
+use scheduler_core::releases::check_checkout;
+use scheduler_core::services::{self, Checkout};
 
 use super::Route;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        Route::get(routes::PROJECT, show),
+        Route::query(routes::PROJECT, show),
         Route::change(routes::CHANGE_PROJECT, change),
         Route::action(routes::DELETE_PROJECT, delete),
     ]
@@ -28,10 +29,11 @@ fn group(id: &str) -> Result<Path, Error> {
 }
 
 /// Shows a project that the principal may not view like one without records.
-fn show(context: Context<'_>, id: &str) -> Result<ProjectRecords, Error> {
+fn show(context: Context<'_>, request: &Request, id: &str) -> Result<ProjectRecords, Error> {
     let (group, mut records) = (group(id)?, ProjectRecords::default());
     let stored = context.state.platform.projects.projects.get(group.as_str());
     if let Some(project) = stored.filter(|_| context.may_view_project(group.as_str())) {
+        checkout(context, request, &group)?;
         records.isolated = project.is_isolated;
         records.images.clone_from(&project.images);
         for (service, Home { paths, hosts }) in project.homes.clone() {
@@ -39,6 +41,35 @@ fn show(context: Context<'_>, id: &str) -> Result<ProjectRecords, Error> {
         }
     }
     Ok(records)
+}
+
+/// Reads the parameter `checkout`, and rejects that of another project.
+pub(super) fn checkout(
+    context: Context<'_>,
+    request: &Request,
+    project: &Path,
+) -> Result<Option<Checkout>, Error> {
+    let Some(text) = request.parameters("checkout").last() else { return Ok(None) };
+    let checkout = serde_json::from_str(text)
+        .map_err(|error| Error::BadRequest(format!("Invalid parameter 'checkout': {error}")))?;
+    check_checkout(context.state, context.view, project, &checkout)?;
+    Ok(Some(checkout))
+}
+
+/// Returns the command that gives a project this isolation, unless it has it.
+pub(super) fn isolation(
+    context: Context<'_>,
+    group: &Path,
+    wanted: Option<bool>,
+) -> Result<Option<platform_state::Command>, Error> {
+    let stored = context.state.platform.projects.projects.get(group.as_str());
+    let Some(is_isolated) = wanted.filter(|it| *it != stored.is_some_and(|own| own.is_isolated))
+    else {
+        return Ok(None);
+    };
+    authorize_owner(context, group)?;
+    let records = vec![Record::Isolation { is_isolated }];
+    Ok(Some(Command::ChangeProject { project: group.as_str().into(), records }.into()))
 }
 
 fn change(

@@ -2,13 +2,13 @@
 
 use routes::types::{DefineGroup, DefineRelease, Releases, RollBackRelease};
 use scheduler_admission::permissions::{check_change_path, is_administrator};
-use scheduler_admission::{Attachment, Body, Context, Error, Intent, Reader, Request};
+use scheduler_admission::{Body, Context, Error, Intent, Reader, Request, secrets};
 use scheduler_core::model::releases::{self, Kind};
 use scheduler_core::model::{Path, PathError, project_of_job};
 use scheduler_core::releases::Choice;
 use scheduler_core::services::{Command, Proposal};
 
-use super::{Route, groups, jobs, undo};
+use super::{Route, closing, groups, jobs, projects, undo};
 use crate::views::releases::release;
 
 pub(super) fn routes() -> Vec<Route> {
@@ -65,7 +65,13 @@ fn start(
             .check_allowance(project.as_str(), context.view.now)
             .map_err(Error::Conflict)?;
     }
-    keep_closed(context.state, &project, &mut body);
+    if !body.secrets.is_empty() {
+        return Err(Error::invalid("/secrets", "must be in JSON without a byte order mark"));
+    }
+    let checkout = projects::checkout(context, request, &project)?;
+    let mut contents = secrets::contents_of(context, request)?;
+    contents.commands.extend(projects::isolation(context, &project, body.isolated)?);
+    closing::apply(context, request, &project, &mut body)?;
     reader.origin = scheduler_admission::StatedOrigin::Compose;
     let change = groups::read(
         reader,
@@ -101,38 +107,13 @@ fn start(
     {
         return Err(Error::invalid("/id", format!("{name} is not directly in {project}")));
     }
-    let source = if let Some(Attachment::Source(sealed)) = &request.attachment {
-        Some(sealed.clone())
-    } else {
-        None
-    };
     Ok(intent(Proposal {
-        project,
-        kind: Kind::Up,
-        request: own,
-        source,
+        source: request.release_parts().and_then(|parts| parts.source.clone()),
         force: request.flag("force", false)?,
+        contents,
+        checkout,
+        ..Proposal::new(project, Kind::Up, own)
     }))
-}
-
-/// Keeps the closed workloads of a project closed, whichever client has translated its files.
-fn keep_closed(state: &scheduler_core::State, project: &Path, body: &mut DefineRelease) {
-    let services = body.services.iter_mut().map(|own| {
-        let id =
-            if own.id.starts_with('/') { own.id.parse().ok() } else { project.join(&own.id).ok() };
-        (id.and_then(|id| Some(&state.service(&id)?.current.spec)), &mut own.template)
-    });
-    let jobs = body
-        .jobs
-        .iter_mut()
-        .map(|own| (state.job(&own.name).map(|job| &job.spec.task), &mut own.template));
-    for (deployed, template) in services.chain(jobs) {
-        let is_closed =
-            deployed.and_then(|spec| spec.template.network.cluster()).is_some_and(|it| it.private);
-        if let scheduler_core::template::Network::Cluster(settings) = &mut template.network {
-            settings.private |= is_closed && settings.joins.is_none();
-        }
-    }
 }
 
 fn roll_back(
@@ -153,15 +134,23 @@ fn roll_back(
         snapshot_of: body.snapshot_of,
         interrupts: body.interrupt,
     };
-    match scheduler_core::releases::roll_back(context.state, context.view.now, &project, choice)
-        .map_err(Error::Conflict)?
-    {
-        Some(proposal) => Ok(intent(proposal)),
-        None if with_data => {
-            undo::roll_back_with_data(context, &project, body.interrupt).map(intent)
+    let chosen =
+        scheduler_core::releases::roll_back(context.state, context.view.now, &project, choice);
+    let mut proposal = match chosen.map_err(Error::Conflict)? {
+        Some(proposal) => proposal,
+        None if with_data => undo::roll_back_with_data(context, &project, body.interrupt)?,
+        None => {
+            return Ok(Intent {
+                body: Body::Release,
+                ..undo::roll_back(context, request, &project)?
+            });
         }
-        None => Ok(Intent { body: Body::Release, ..undo::roll_back(context, request, &project)? }),
-    }
+    };
+    // A principal may roll back definitions whose secrets it may not set.
+    proposal.contents.commands.retain(|command| {
+        matches!(command, platform_state::Command::Secrets(own) if secrets::authorize(context.permissions, own).is_ok())
+    });
+    Ok(intent(proposal))
 }
 
 fn intent(proposal: Proposal) -> Intent {

@@ -2,6 +2,7 @@
 
 mod availability;
 mod changes;
+mod checkouts;
 mod checks;
 mod chronos;
 mod chronos_tasks;
@@ -18,6 +19,7 @@ mod marathon_tasks;
 mod members;
 mod namespaces;
 mod origins;
+mod plans;
 mod projects;
 mod reasons;
 mod releases;

@@ -118,6 +118,20 @@ fn each_rollback_undoes_one_deployment() {
 }
 
 #[test]
+fn the_plan_of_a_rollback_with_data_names_the_volume() {
+    let (_, plan) = shop().send(&format!("{ROLL_BACK}?dryRun=true"), json!({"withData": true}));
+    let effects = serde_json::from_value::<ReleasePlan>(plan).expect("a plan").plan.effects;
+    assert_eq!(
+        effects.iter().map(|effect| (&*effect.text, effect.disruptive)).collect::<Vec<_>>(),
+        [
+            ("all services of /shop go offline while its volumes are restored", true),
+            ("volume /shop/data returns to the snapshot, which replaces its newer data", true),
+            ("/shop/worker stops, and is removed", true),
+        ]
+    );
+}
+
+#[test]
 fn each_rollback_with_data_restores_the_backup_from_before_its_deployment() {
     let mut client = shop();
     for version in [2, 1] {

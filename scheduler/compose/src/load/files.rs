@@ -2,14 +2,24 @@
 
 use std::fs::File;
 use std::io::{self, Read};
+use std::sync::OnceLock;
 
 /// The maximum size of a Compose file or an environment file.
 const FILE_BYTES_MAX: u64 = 8 << 20;
 
-/// Reads a file, or for `-` standard input.
+/// Reads a file, or for `-` standard input. That is retained, because a command may load its project again.
 pub(crate) fn read(path: &str) -> io::Result<String> {
-    let source: Box<dyn Read> =
-        if path == "-" { Box::new(io::stdin()) } else { Box::new(File::open(path)?) };
+    static STDIN: OnceLock<String> = OnceLock::new();
+    if path != "-" {
+        return read_all(File::open(path)?);
+    } else if let Some(text) = STDIN.get() {
+        return Ok(text.clone());
+    }
+    let text = read_all(io::stdin())?;
+    Ok(STDIN.get_or_init(|| text).clone())
+}
+
+fn read_all(source: impl Read) -> io::Result<String> {
     let mut bytes = Vec::new();
     source.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
     decode(&bytes)

@@ -60,6 +60,8 @@ pub struct Options {
 #[derive(Clone, Debug)]
 pub struct Project {
     pub name: String,
+    /// Whether a flag, a variable or a file gives the name. Otherwise it is that of the directory.
+    pub is_named: bool,
     /// What relative paths started from.
     pub directory: String,
     /// The enabled services and what they use, in the long syntax.
@@ -136,7 +138,7 @@ impl Project {
     ) -> Result<Self> {
         // Of the files with variables to interpolate, only the variables that are used are kept.
         loader.source.env_files.clear();
-        let name = project_name(&mut loader, options, files, &scope)?;
+        let (name, is_named) = project_name(&mut loader, options, files, &scope)?;
         scope.variables.insert("COMPOSE_PROJECT_NAME".into(), name.clone());
         let mut model = loader.project(files, &scope)?;
         add_items(&mut model, options, &mut loader)?;
@@ -166,6 +168,7 @@ impl Project {
         let (is_self_contained, warnings) = (loader.texts.is_some(), loader.warnings.into_vec());
         Ok(Self {
             name,
+            is_named,
             directory,
             model,
             service_names,
@@ -262,12 +265,13 @@ fn search(start: &str) -> Result<Vec<String>> {
     )))
 }
 
+/// Returns the name of a project, and whether the user has given it.
 fn project_name(
     loader: &mut Loader<'_>,
     options: &Options,
     files: &[String],
     scope: &Scope,
-) -> Result<String> {
+) -> Result<(String, bool)> {
     let normalize = |text: &str| {
         let is_allowed = |it: &char| it.is_ascii_alphanumeric() || "_-".contains(*it);
         let kept: String = text.to_lowercase().chars().filter(is_allowed).collect();
@@ -275,15 +279,19 @@ fn project_name(
     };
     let given = [options.name.as_ref(), scope.variables.get("COMPOSE_PROJECT_NAME")];
     if let Some(name) = given.into_iter().flatten().find(|it| !it.is_empty()) {
-        return Some(normalize(name)).filter(|it| it == name).ok_or_else(|| {
+        return Some(normalize(name)).filter(|it| it == name).map(|it| (it, true)).ok_or_else(|| {
             Diagnostic::general(format!(
                 "invalid project name '{name}': use lowercase letters, digits, - and _, and start with a letter or digit"
             ))
         });
     }
     let declared = loader.declared_name(files, &scope.variables)?;
-    let candidates = [&declared, scope.directory.rsplit('/').next().unwrap_or_default()];
-    let name = candidates.into_iter().map(normalize).find(|it| !it.is_empty());
+    let candidates =
+        [(&*declared, true), (scope.directory.rsplit('/').next().unwrap_or_default(), false)];
+    let name = candidates
+        .map(|(text, is_given)| (normalize(text), is_given))
+        .into_iter()
+        .find(|(it, _)| !it.is_empty());
     name.ok_or_else(|| {
         Diagnostic::general("the project has no name; add the key `name`, or pass -p NAME")
     })

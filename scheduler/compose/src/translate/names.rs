@@ -66,6 +66,11 @@ impl Names {
         id.rsplit_once('/').filter(|(group, _)| *group == self.group()).map(|(_, it)| it)
     }
 
+    /// Returns whether a service's id, or a job's name, belongs to none of the `declared` services.
+    pub fn is_orphan<'a>(&self, declared: impl IntoIterator<Item = &'a String>, id: &str) -> bool {
+        declared.into_iter().all(|name| self.service(name) != id && self.job(name) != id)
+    }
+
     /// Returns the last part of the name of a job, if it is directly in the group.
     pub fn of_job<'a>(&self, name: &'a str) -> Option<&'a str> {
         name.rsplit_once('.')

@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 
 use scheduler_admission::definition::{JobDefinition, ServiceDefinition};
-use scheduler_core::template::{
-    ClusterNetwork, Container, Mount, MountSource, Network, Template, Variable,
-};
+use scheduler_core::template::{Container, Mount, Template};
 use serde::Serialize;
 
 use super::application::{Kind, Upload};
+use super::names::Names;
 use crate::node::{Diagnostic, Place};
 
 /// A service of the Compose file.
@@ -44,21 +43,6 @@ impl Workload {
         match &self.definition {
             Definition::Service(service) => &service.template,
             Definition::Job(job) => &job.template,
-        }
-    }
-
-    /// Closes it to other projects, and returns its settings if it was open.
-    pub fn close(&mut self) -> Option<&ClusterNetwork> {
-        let network = match &mut self.definition {
-            Definition::Service(service) => &mut service.template.network,
-            Definition::Job(job) => &mut job.template.network,
-        };
-        match network {
-            Network::Cluster(settings) if !settings.private && settings.joins.is_none() => {
-                settings.private = true;
-                Some(settings)
-            }
-            _ => None,
         }
     }
 
@@ -99,20 +83,22 @@ impl Workload {
         Ok(())
     }
 
-    /// Returns a copy without the mounts, variables and passwords of secrets that do not exist yet, which a dry run would reject.
-    #[must_use]
-    pub fn without_secrets(&self, absent: &[String]) -> Self {
-        let mut copy = self.clone();
-        let is_absent = |mount: &Mount| matches!(&mount.source, MountSource::Secret(name) if absent.contains(name));
-        copy.container_mut().mounts.retain(|mount| !is_absent(mount));
-        let is_kept = |value: &Variable| !matches!(value, Variable::Secret { secret } if absent.contains(secret));
-        copy.container_mut().environment.retain(|_, value| is_kept(value));
-        if let Definition::Service(service) = &mut copy.definition {
-            for route in &mut service.template.routes {
-                route.password.take_if(|name| absent.contains(name));
-            }
-        }
-        copy
+    /// Returns whether it takes the place of a deployed service or job, because it has become the other of the two.
+    pub fn replaces(&self, names: &Names, id: &str) -> bool {
+        self.id != id && (names.service(&self.name) == id || names.job(&self.name) == id)
+    }
+
+    /// Reports an error of admission at its place, given its `path` in a request that defines `all`.
+    pub fn locate<'a>(
+        all: impl IntoIterator<Item = &'a Self>,
+        path: &str,
+        cause: &str,
+    ) -> Option<Diagnostic> {
+        let (list, position) = path.strip_prefix('/')?.split_once('(')?;
+        let (index, field) = position.split_once(")/")?;
+        let list_of = |own: &Self| if own.kind.is_service() { "services" } else { "jobs" };
+        let mut listed = all.into_iter().filter(|own| list_of(own) == list);
+        Some(listed.nth(index.parse().ok()?)?.report(field, cause))
     }
 
     /// Reports an error of admission at the key that its `field` comes from, or else at the service.

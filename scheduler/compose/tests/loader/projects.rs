@@ -49,7 +49,7 @@ fn a_service_is_closed_except_on_its_named_networks() {
 }
 
 #[test]
-fn an_open_service_stays_open_until_it_is_closed_or_its_networks_change() {
+fn an_open_service_stays_open_until_its_networks_change() {
     let (text, mut target) = ("services: {a: {image: a}}", Target::default());
     let closed = first(text, &target);
     let mut open = closed.template().clone();
@@ -58,15 +58,9 @@ fn an_open_service_stays_open_until_it_is_closed_or_its_networks_change() {
         ..ClusterNetwork::default()
     });
     target.existing.add(&closed.id, &open, None);
-    let mut unchanged = first(text, &target);
-    assert_eq!(unchanged.template(), &open);
-    assert!(unchanged.close().is_some() && unchanged.close().is_none());
-    assert_eq!(unchanged.template(), closed.template());
-    assert!(
-        first("services: {a: {image: a, networks: [b]}}\nnetworks: {b: }", &target)
-            .close()
-            .is_none()
-    );
+    assert_eq!(first(text, &target).template(), &open);
+    let moved = first("services: {a: {image: a, networks: [b]}}\nnetworks: {b: }", &target);
+    assert!(moved.template().network.cluster().is_some_and(|network| network.private));
 }
 
 #[test]

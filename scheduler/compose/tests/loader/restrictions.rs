@@ -136,7 +136,6 @@ fn a_secret_replaces_the_value_of_a_variable() {
     let keys = "environment: {A: plain, C: plain}\n    secrets: [{source: key, x-mesolith: {variable: [A, B]}}]";
     let (service, secret) = (workload(keys, false), json!({"secret": "shop/key"}));
     assert_eq!(environment(&service), json!({"A": secret, "B": secret, "C": "plain"}));
-    assert_eq!(environment(&service.without_secrets(&["shop/key".into()])), json!({"C": "plain"}));
 
     let text =
         format!("services:\n  web:\n    image: a\n    {keys}\nsecrets: {{key: {{file: a}}}}");

@@ -14,6 +14,7 @@ mod fault;
 mod hold;
 mod id;
 mod images;
+pub mod impact;
 mod indexes;
 mod job;
 mod job_task;

@@ -1,6 +1,9 @@
 //! Releases: the leader takes a project from one set of definitions to the next, with ordinary deployments, backups and
 //! transfers. Each stage is journaled together with the work that it starts, so neither the client nor the leader must stay.
 
+mod checkouts;
+mod contents;
+mod impact;
 mod progress;
 mod request;
 mod rollback;
@@ -8,6 +11,9 @@ mod snapshot;
 mod triggers;
 mod undo;
 
+pub use checkouts::check_checkout;
+pub use contents::{edited_version, stage};
+pub use impact::impacts;
 pub(crate) use progress::{Move, next};
 pub use progress::{Obstacle, obstacle, running_steps};
 pub use request::decide;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use statemachine::{Principal, Time};
 
 use super::progress::{deployment_of, running_steps};
-use super::snapshot;
+use super::{checkouts, contents, snapshot};
 use crate::event::{Event, apply};
 use crate::host::View;
 use crate::jobs;
@@ -19,6 +19,24 @@ const ACTIVE_MAX: usize = 8;
 
 /// Validates a release, and returns the events that record it. `restored_at` is when the journal last resumed from a backup.
 pub fn decide(
+    state: &State,
+    view: View<'_>,
+    seed: u64,
+    proposal: &Proposal,
+    author: Option<&Principal>,
+    restored_at: Option<Time>,
+) -> Result<Decision, Rejection> {
+    let (staged, mut events) = contents::stage(state, &proposal.contents)?;
+    contents::check_versions(&staged, &proposal.request)?;
+    if let Some(checkout) = &proposal.checkout {
+        events.extend(checkouts::record(&staged, view, &proposal.project, checkout)?);
+    }
+    let decision = decide_staged(&staged, view, seed, proposal, author, restored_at)?;
+    events.extend(decision.events);
+    Ok(Decision { events, ..decision })
+}
+
+fn decide_staged(
     state: &State,
     view: View<'_>,
     seed: u64,

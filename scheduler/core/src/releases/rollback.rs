@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use statemachine::Time;
 
+use super::contents::restored;
 use super::progress::stopped;
 use super::request::found;
 use crate::event::apply;
@@ -78,7 +79,8 @@ pub fn roll_back(
     };
     check_writers(state, project, &request)?;
     let kind = Kind::Rollback { to: target.number, data_of: saved.map(|release| release.number) };
-    Ok(Some(Proposal { project: project.clone(), kind, request, source: None, force: true }))
+    let contents = restored(state, now, project, &request);
+    Ok(Some(Proposal { contents, ..Proposal::new(project.clone(), kind, request) }))
 }
 
 /// Returns the releases of a project, including what was deployed by other means since the last one.

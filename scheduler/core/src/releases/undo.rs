@@ -8,7 +8,7 @@ use std::sync::Arc;
 use statemachine::Time;
 
 use super::rollback::{history_of, restoration, unfinished, unfinished_attempt};
-use super::snapshot;
+use super::{contents, snapshot};
 use crate::model::releases::{Kind, Request};
 use crate::model::{Deployment, Path, State, Uuid, Version};
 use crate::services::Proposal;
@@ -52,7 +52,8 @@ pub fn undo_with_data(
         undoes: Some(reversal.deployment),
         ..request
     };
-    Ok(Proposal { project: project.clone(), kind: Kind::Undo, request, source: None, force: true })
+    let contents = contents::restored(state, now, project, &request);
+    Ok(Proposal { contents, ..Proposal::new(project.clone(), Kind::Undo, request) })
 }
 
 /// Returns the deployment that an unsuccessful release has begun to undo. A repetition must not go one further back.

@@ -113,9 +113,35 @@ pub struct Proposal {
     pub source: Option<platform_state::Sealed>,
     /// Whether it is accepted while a deployment locks any of its services.
     pub force: bool,
+    pub contents: Contents,
+    /// The checkout that its definitions come from, if the client has one.
+    pub checkout: Option<Checkout>,
+}
+
+/// The secrets, files and records that are stored in the journal entry of a release, or not at all.
+#[derive(Clone, Debug, Default)]
+pub struct Contents {
+    /// When the release was admitted. It determines the versions of new values, which the definitions pin.
+    pub at: Time,
+    pub commands: Vec<platform_state::Command>,
+}
+
+/// The directory in which a client has loaded a project.
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+pub struct Checkout {
+    pub identity: platform_state::projects::Checkouts,
+    /// Whether the user has named the project. Otherwise it has the name of the directory.
+    pub named: bool,
 }
 
 impl Proposal {
+    /// Returns a forced release that stores nothing else.
+    pub fn new(project: Path, kind: Kind, request: Request) -> Self {
+        let contents = Contents::default();
+        Self { project, kind, request, source: None, force: true, contents, checkout: None }
+    }
+
     /// Returns what it would do to the services now.
     pub fn change(&self) -> Change {
         Change { force: self.force, ..Change::of_release(&self.request) }

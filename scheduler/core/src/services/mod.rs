@@ -13,6 +13,7 @@ mod exits;
 mod handover;
 mod health;
 mod images;
+mod impact;
 pub(crate) mod monitor;
 pub(crate) mod moves;
 mod names;
@@ -43,8 +44,8 @@ mod volumes;
 pub(crate) use change::reverse;
 pub use change::{CHANGE_BYTES_MAX, DEPENDENCIES_MAX, INSTANCES_MAX, SERVICES_MAX};
 pub use command::{
-    Adoption, Autoscaling, CAUSES, Change, Command, Decision, Definition, Proposal, Rejection,
-    Reply, STEP_CAUSE, Treatment,
+    Adoption, Autoscaling, CAUSES, Change, Checkout, Command, Contents, Decision, Definition,
+    Proposal, Rejection, Reply, STEP_CAUSE, Treatment,
 };
 pub(crate) use contact::Contacts;
 pub use contact::{RECONNECT_GRACE_MS, is_serving};
@@ -54,6 +55,7 @@ pub(crate) use exits::{count_exit, is_rolling_back};
 pub use handover::{Address, yielded};
 pub(crate) use handover::{can_stay, is_heir};
 pub(crate) use health::{health_failures, passes_checks};
+pub use impact::impacts;
 pub use monitor::MONITOR_MS;
 pub use names::former_aliases;
 pub(crate) use namespaces::owner as volume_owner;

@@ -49,8 +49,7 @@ fn request_scaled(
         removed: removed.iter().map(|id| path(id)).collect(),
         ..Request::default()
     };
-    let proposal =
-        Proposal { project: path("a"), kind: Kind::Up, request, source: None, force: true };
+    let proposal = Proposal::new(path("a"), Kind::Up, request);
     harness.request(&Command::StartRelease(Box::new(proposal)))
 }
 

@@ -88,11 +88,8 @@ impl Shop {
 
     fn up(&mut self, request: Request) -> u64 {
         let number = self.start(Proposal {
-            project: path("a"),
-            kind: Kind::Up,
-            request,
             source: Some(sealed()),
-            force: true,
+            ..Proposal::new(path("a"), Kind::Up, request)
         });
         self.harness.run(3, |_| ());
         number.expect("accepted")
@@ -264,13 +261,7 @@ fn a_release_waits_for_a_removed_step_until_it_is_withdrawn() {
     let removal = Change { deleted, force: true, keeps_volumes: true, ..Change::default() };
     shop.harness.request(&Command::Change(removal)).expect("accepted");
     assert!(shop.harness.instances("a/migrate")[0].stopping.is_none());
-    let proposal = Proposal {
-        project: path("a"),
-        kind: Kind::Up,
-        request: definitions(3),
-        source: None,
-        force: true,
-    };
+    let proposal = Proposal::new(path("a"), Kind::Up, definitions(3));
     let waiting = shop.start(proposal).expect("accepted");
     assert_eq!(*shop.stage(waiting), Stage::Waiting);
     shop.harness.run(8, |_| ());

@@ -45,7 +45,7 @@ fn the_newest_job_becomes_the_record_and_again_after_a_restore() {
     let expected = Project {
         images: [("web:1".into(), digest("2"))].into(),
         homes: [("db".into(), home)].into(),
-        is_isolated: false,
+        ..Project::default()
     };
     let backup = harness.backup();
     let check = |harness: &Harness| {

@@ -40,7 +40,7 @@ routes! {
     ROLL_BACK_GROUP = POST "groups/{id}/rollback" [force], () => Started | Plan, Member, LARGE, Replayed;
 
     /// Show the pulled images of a Compose project, and the hosts of its removed services
-    PROJECT = GET "projects/{id}", () => ProjectRecords, Member, LARGE, Safe;
+    PROJECT = GET "projects/{id}" [checkout], () => ProjectRecords, Member, LARGE, Safe;
     /// Set or delete some of those records
     CHANGE_PROJECT = POST "projects/{id}", ChangeProject => () | Plan, Member, LARGE, Replayed;
     /// Delete the records, removed definitions, host names and group of a project that has no service or job
@@ -49,7 +49,7 @@ routes! {
     /// List the releases of a Compose project
     RELEASES = GET "releases/{id}" [number], () => Releases, Member, LARGE, Safe;
     /// Start a release, which the leader carries out
-    START_RELEASE = PUT "releases/{id}" [force, sharesWith, recreate, renew, noRecreate],
+    START_RELEASE = PUT "releases/{id}" [force, sharesWith, recreate, renew, noRecreate, checkout],
         DefineRelease => StartedRelease | ReleasePlan, Member, LARGE, Replayed;
     /// Start a release that restores an earlier one
     ROLL_BACK_RELEASE = POST "releases/{id}/rollback", RollBackRelease => StartedRelease | ReleasePlan, Member, LARGE, Replayed;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::deployments::{Plan, Started};
 use super::jobs::JobChange;
+use super::releases::{ReleasePlan, StartedRelease};
 
 /// A self-contained Compose file.
 #[derive(Debug, Default, serde::Deserialize, schemars::JsonSchema)]
@@ -51,25 +51,29 @@ body! {
         pub hosts: Vec<String>,
     }
 
-    /// A deployed project. One without services has neither a deployment nor a plan.
-    pub struct Composed {
+    /// What a master has translated a Compose file to.
+    pub struct TranslatedProject {
         pub group: String,
-        /// It has no deployment while it waits.
-        #[serde(skip_serializing_if = "Option::is_none")]
-        pub release: Option<u64>,
+        /// The names of the secrets that the request gives a value.
         pub secrets: Vec<String>,
         pub warnings: Vec<String>,
-        #[serde(skip_serializing_if = "Vec::is_empty")]
-        pub jobs: Vec<JobChange>,
-        #[serde(flatten)]
-        pub started: Option<Started>,
     }
 
-    /// A dry run. Its `version` is that of the whole project, for `ifVersion`.
+    /// A deployed project. If nothing has changed, it has the deployment of its current release.
+    pub struct Composed {
+        #[serde(flatten)]
+        pub project: TranslatedProject,
+        #[serde(flatten)]
+        pub started: StartedRelease,
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        pub jobs: Vec<JobChange>,
+    }
+
+    /// What the deployment of a Compose file would do.
     pub struct ComposePlan {
         #[serde(flatten)]
-        pub project: Composed,
+        pub project: TranslatedProject,
         #[serde(flatten)]
-        pub plan: Option<Plan>,
+        pub plan: ReleasePlan,
     }
 }

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::operations::PlannedEffect;
 use super::preemption::Victim;
 use super::services::ServiceSummary;
 
@@ -74,6 +75,9 @@ body! {
         pub services: Vec<PlannedService>,
         /// The paths of the unknown fields in a Marathon document.
         pub ignored_fields: Vec<String>,
+        /// What stops, what goes offline, and which data is replaced.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        pub effects: Vec<PlannedEffect>,
     }
 
     pub struct PlannedService {

@@ -242,6 +242,9 @@ body! {
         pub jobs: Vec<JobChange>,
         /// The paths of the unknown fields in a Chronos document.
         pub ignored_fields: Vec<String>,
+        /// In a dry run, the jobs that are removed and the runs that are cancelled.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        pub effects: Vec<super::PlannedEffect>,
     }
 
     pub struct JobChange {

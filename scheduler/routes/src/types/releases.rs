@@ -23,6 +23,22 @@ pub struct DefineRelease {
     pub interrupt: bool,
     /// The files and variables, as the CLI encodes them. They are stored encrypted.
     pub source: Option<String>,
+    /// The value of each secret to store with the release, by name. A rejected release stores none.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub secrets: BTreeMap<String, SecretValue>,
+    /// Closes the project to the others of its namespace, or opens it. Null changes nothing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub isolated: Option<bool>,
+}
+
+/// The value of a secret, in base64.
+#[derive(Clone, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+pub struct SecretValue(pub String);
+
+impl std::fmt::Debug for SecretValue {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("SecretValue")
+    }
 }
 
 /// What a rollback restores.
@@ -121,6 +137,8 @@ body! {
         pub restores: Option<u64>,
         /// The time of the data that it restores.
         pub snapshot_at: Option<String>,
+        /// Identifies the plan, for `ifVersion`.
+        pub version: String,
     }
 
     /// The Compose files of a release.

@@ -1,7 +1,7 @@
 //! `mesolith compose`: runs a Compose file on the cluster.
 
 mod attach;
-mod closing;
+mod checkout;
 mod config;
 mod control;
 mod copy;
@@ -29,6 +29,7 @@ mod scripts;
 mod seeds;
 mod stack;
 mod stored;
+mod submission;
 mod tags;
 mod trial;
 mod up;
@@ -41,6 +42,7 @@ use clap::{Args, Subcommand};
 
 use self::project::ProjectFlags;
 use super::{Masters, block_on};
+use crate::client::Leader;
 
 const EXAMPLES: &str = "\
 A project is a group of services. Without -f, the nearest compose.yaml is used, with its
@@ -95,12 +97,41 @@ enum Verb {
     Version(scripts::Version),
 }
 
+impl Verb {
+    /// Rejects a command that could change another project with the same name.
+    async fn check_checkout(
+        &self,
+        (leader, waiting): (&Leader, &Leader),
+        flags: &ProjectFlags,
+    ) -> anyhow::Result<()> {
+        match self {
+            Self::Down(_) | Self::Rollback(_) => {
+                Box::pin(checkout::check_files(waiting, flags)).await
+            }
+            Self::Rm(_)
+            | Self::Run(_)
+            | Self::Stop(_)
+            | Self::Start(_)
+            | Self::Kill(_)
+            | Self::Restart(_)
+            | Self::Restore(_)
+            | Self::Exec(_)
+            | Self::Cp(_)
+            | Self::Pull(_)
+            | Self::Build(_) => Box::pin(checkout::check_files(leader, flags)).await,
+            // `up` checks the project that it has loaded, and the others change nothing.
+            _ => Ok(()),
+        }
+    }
+}
+
 impl Compose {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let (leader, project) = (&self.masters.leader(), &self.project);
         // A pipeline should not fail because of a slow election.
         let waiting = &leader.clone().with_election_timeout(releases::OUTAGE_TIMEOUT);
         block_on(Box::pin(async {
+            self.verb.check_checkout((leader, waiting), project).await?;
             match self.verb {
                 Verb::Up(verb) => {
                     Box::pin(verb.run(waiting, project)).await.context("cannot deploy the project")

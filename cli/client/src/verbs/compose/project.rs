@@ -137,8 +137,7 @@ impl Deployed {
 
     /// Returns whether the files lack the service with this id, or the job with this name.
     pub(super) fn is_orphan(&self, id: &str) -> bool {
-        let is_it = |name: &String| self.names.service(name) == id || self.names.job(name) == id;
-        self.declared.as_ref().is_some_and(|all| !all.iter().any(is_it))
+        self.declared.as_ref().is_some_and(|all| self.names.is_orphan(all, id))
     }
 
     /// Keeps only the named services and jobs, unless none is named.

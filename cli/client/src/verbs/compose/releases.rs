@@ -1,22 +1,21 @@
 //! `mesolith compose releases`, and following a release that the leader carries out.
 
+use std::io::{self, Write};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use clap::Args;
-use compose::Names;
 use routes::types::{
-    DefineRelease, DeploymentState, JobChanges, Plan, Release, ReleaseState, ServiceState,
-    StartedRelease,
+    DeploymentState, JobAction, Release, ReleasePlan, ReleaseState, StartedRelease,
 };
 
-use super::project::{Deployed, ProjectFlags};
-use super::stack::Stack;
-use crate::client::{Leader, ServiceError};
+use super::project::ProjectFlags;
+use crate::client::Leader;
+use crate::plain::plain;
 use crate::say::say;
 use crate::table::{self, JsonFlag, Row, or_dash};
-use crate::verbs::service::WaitFlags;
+use crate::verbs::service::{WaitFlags, print_prediction};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long the masters may be unreachable while a release is followed.
@@ -69,54 +68,24 @@ async fn read(leader: &Leader, group: &str, number: u64) -> anyhow::Result<Optio
     Ok(leader.call(routes::RELEASES.at(group).query("number", &number)).await?.releases.pop())
 }
 
-/// Validates a release, and returns what it would do.
-pub(super) async fn validate(
-    leader: &Leader,
-    stack: &Stack,
-    names: &Names,
-    request: &mut DefineRelease,
-) -> anyhow::Result<(Plan, JobChanges)> {
-    loop {
-        let result = Box::pin(stack.validate_release(leader, request)).await;
-        match result {
-            Ok(plan) => return Ok(plan),
-            Err(error) => Box::pin(skip_removed(leader, names, request, error)).await?,
-        }
+/// Prints the result of a dry run.
+pub(super) fn print_plan(ReleasePlan { plan, jobs, .. }: &ReleasePlan) -> anyhow::Result<()> {
+    let changes_jobs = jobs.iter().any(|job| job.action != JobAction::Unchanged);
+    if !plan.services.is_empty() || plan.effects.is_empty() && !changes_jobs {
+        print_prediction(plan)?;
     }
+    let jobs = jobs.iter().map(|job| format!("job {}: {}", job.name, job.action));
+    let mut lines = jobs.chain(plan.effects.iter().map(|effect| effect.text.clone()));
+    Ok(lines.try_for_each(|line| writeln!(io::stdout(), "{}", plain(&line)))?)
 }
 
-/// Hands a release to the leader.
-pub(super) async fn start(
-    leader: &Leader,
-    stack: &Stack,
-    names: &Names,
-    request: &mut DefineRelease,
-) -> anyhow::Result<StartedRelease> {
-    loop {
-        let result = leader.call(stack.release(&stack.workloads, request)).await;
-        match result {
-            Ok(started) => return Ok(started),
-            Err(error) => Box::pin(skip_removed(leader, names, request, error)).await?,
-        }
-    }
-}
-
-/// Drops the orphans from a rejected request that an earlier release has removed meanwhile. Without any, returns `error`.
-async fn skip_removed(
-    leader: &Leader,
-    names: &Names,
-    request: &mut DefineRelease,
-    error: anyhow::Error,
-) -> anyhow::Result<()> {
-    let count = request.remove.len() + request.remove_jobs.len();
-    if count == 0 || !ServiceError::is_not_found(&error) {
-        return Err(error);
-    }
-    let Deployed { mut services, jobs, .. } = Deployed::read(leader, names.clone(), None).await?;
-    services.retain(|service| service.state != ServiceState::Removing);
-    request.remove.retain(|id| services.iter().any(|service| service.id == *id));
-    request.remove_jobs.retain(|name| jobs.iter().any(|job| job.name == *name));
-    if request.remove.len() + request.remove_jobs.len() < count { Ok(()) } else { Err(error) }
+/// Reports what the release of a confirmed plan interrupts or replaces.
+pub(super) fn announce(plan: &ReleasePlan) {
+    plan.plan
+        .effects
+        .iter()
+        .filter(|effect| effect.disruptive)
+        .for_each(|effect| say(&effect.text));
 }
 
 /// Fails if a release waits for promotion, or something has replaced its definitions.

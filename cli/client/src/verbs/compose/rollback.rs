@@ -3,15 +3,15 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use routes::types::{ReleasePlan, RollBackRelease};
+use routes::types::{ErrorCode, ReleasePlan, RollBackRelease};
 
 use super::project::ProjectFlags;
 use super::releases;
+use super::submission::PLANS_MAX;
 use super::up::Timeout;
 use super::waits::await_removal;
-use crate::client::Leader;
+use crate::client::{Leader, ServiceError};
 use crate::say::say;
-use crate::verbs::service::print_prediction;
 
 /// Return to the last release that succeeded before the latest one
 ///
@@ -53,17 +53,42 @@ impl Rollback {
         leader.check_supported().await?;
         let Self { to, with_data, snapshot_of, interrupt, .. } = self;
         let mut body = RollBackRelease { to, with_data, snapshot_of, interrupt };
-        let route = || routes::ROLL_BACK_RELEASE.at(&group);
-        let planned: ReleasePlan =
-            leader.call_as(route().query("dryRun", &true).with(&body).request).await?;
-        if let Some(target) = target(planned.restores, planned.snapshot_at.as_deref()) {
+        let route = |body: &RollBackRelease| routes::ROLL_BACK_RELEASE.at(&group).with(body);
+        let plan = |body: RollBackRelease| {
+            leader.call_as::<ReleasePlan>(route(&body).query("dryRun", &true).request)
+        };
+        let mut planned = plan(body).await?;
+        let shown = target(planned.restores, planned.snapshot_at.as_deref());
+        if let Some(target) = &shown {
             say(&format!("the rollback returns to {target}"));
         }
         if self.dry_run {
-            return print_prediction(&planned.plan).map(|()| ExitCode::SUCCESS);
+            return releases::print_plan(&planned).map(|()| ExitCode::SUCCESS);
         }
-        body.to = planned.restores.filter(|_| !with_data).or(to);
-        let started = leader.call(route().with(&body)).await?;
+        let started = if leader.call(routes::VOLUMES).await?.has_level_8 {
+            let mut plans = 1;
+            loop {
+                let result = leader.call(route(&body).query("ifVersion", &planned.version)).await;
+                match result {
+                    Err(error)
+                        if ServiceError::has(&error, ErrorCode::Changed) && plans < PLANS_MAX =>
+                    {
+                        // The release that is rolled back may have advanced, but the target must be the one that was shown.
+                        (planned, plans) = (plan(body).await?, plans + 1);
+                        if planned.restores.is_none()
+                            || target(planned.restores, planned.snapshot_at.as_deref()) != shown
+                        {
+                            return Err(error);
+                        }
+                    }
+                    result => break result?,
+                }
+            }
+        } else {
+            body.to = planned.restores.filter(|_| !with_data).or(to);
+            leader.call(route(&body)).await?
+        };
+        releases::announce(&planned);
         let code = releases::follow(leader, &group, &started, self.timeout.flags()).await?;
         if code == ExitCode::SUCCESS {
             let deployed = flags.deployed(leader).await?;

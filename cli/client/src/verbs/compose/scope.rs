@@ -14,7 +14,7 @@ use crate::say::say;
 pub(super) struct ScopeFlags {
     /// Reject connections to and from other projects, until an `up --isolate=false`
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    isolate: Option<bool>,
+    pub(super) isolate: Option<bool>,
 
     /// Delete these deployed files if the project now lacks them and no service has changed them, such as `html/*.html` or `dist/**`
     #[arg(long, value_name = "PATTERN")]
@@ -23,6 +23,17 @@ pub(super) struct ScopeFlags {
     /// Accepted for Docker Compose's scripts; replaced instances get their `stop_grace_period`
     #[arg(long = "timeout", short = 't', value_name = "SECONDS", value_parser = crate::times::seconds)]
     stop_timeout: Option<u32>,
+}
+
+/// How a command changes the isolation of its project.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Isolation {
+    /// It is a dry run.
+    Planned,
+    /// The request for its release has the setting.
+    Released,
+    /// It sends a request before the release, so that no new instance starts outside the isolation.
+    Separate,
 }
 
 impl ScopeFlags {
@@ -34,12 +45,12 @@ impl ScopeFlags {
             .collect()
     }
 
-    /// Changes the project's isolation. It is called before the release, so that no new instance starts outside it.
+    /// Reports a change of the project's isolation, and makes a separate one.
     pub(super) async fn apply(
         &self,
         leader: &Leader,
         names: &Names,
-        is_dry_run: bool,
+        how: Isolation,
     ) -> anyhow::Result<()> {
         if self.stop_timeout.is_some() {
             say("warning: --timeout is ignored; replaced instances get their `stop_grace_period`");
@@ -55,7 +66,7 @@ impl ScopeFlags {
         {
             return Ok(());
         }
-        if !is_dry_run {
+        if how == Isolation::Separate {
             let change = ChangeProject { isolated: self.isolate, ..ChangeProject::default() };
             leader
                 .call(routes::CHANGE_PROJECT.at(&group).with(&change))
@@ -67,7 +78,10 @@ impl ScopeFlags {
         } else {
             "isolated only if its namespace is"
         };
-        say(&format!("{group} {} {state}", if is_dry_run { "would be" } else { "is" }));
+        say(&format!(
+            "{group} {} {state}",
+            if how == Isolation::Planned { "would be" } else { "is" }
+        ));
         Ok(())
     }
 }

@@ -1,14 +1,17 @@
 //! A translated project with the content of its files and secrets, and the requests that deploy it.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Read;
 use std::process::ExitCode;
 
 use anyhow::bail;
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use compose::{Definition, Project, Secret, Source, Target, Workload};
 use routes::Endpoint;
 use routes::types::{
-    DefineRelease, ErrorCode, InvalidField, JobChanges, Plan, ReleasePlan, Secrets, StartedRelease,
+    DefineRelease, ErrorCode, InvalidField, Plan, ReleasePlan, SecretValue, Secrets, StartedRelease,
 };
 use serde_json::json;
 
@@ -33,7 +36,7 @@ pub(super) struct Stack {
     /// See [`Target::is_lenient`].
     pub(super) is_lenient: bool,
     files: Files,
-    pub(super) secrets: Vec<(String, Vec<u8>)>,
+    secrets: Vec<(String, Vec<u8>)>,
     /// Further query parameters of the deployment.
     pub(super) parameters: Vec<(&'static str, String)>,
 }
@@ -105,14 +108,16 @@ impl Stack {
         self.shares_with.iter().fold(change, |change, id| change.query("sharesWith", id))
     }
 
-    /// Returns the request for a release of some workloads, whose other fields are those of `rest`.
-    pub(super) fn release(
-        &self,
-        workloads: &[Workload],
-        rest: &DefineRelease,
-    ) -> Endpoint<(), StartedRelease> {
+    /// Returns the values of its secrets, for the request of a release.
+    pub(super) fn secret_values(&self) -> BTreeMap<String, SecretValue> {
+        let encode = |value| SecretValue(BASE64_STANDARD.encode(value));
+        self.secrets.iter().map(|(name, value)| (name.clone(), encode(value))).collect()
+    }
+
+    /// Returns the request for a release of its workloads, whose other fields are those of `rest`.
+    pub(super) fn release(&self, rest: &DefineRelease) -> Endpoint<(), StartedRelease> {
         let mut body = rest.clone();
-        for workload in workloads {
+        for workload in &self.workloads {
             match workload.definition.clone() {
                 Definition::Service(service) => body.services.push(service),
                 Definition::Job(job) => body.jobs.push(job),
@@ -123,33 +128,35 @@ impl Stack {
         )
     }
 
-    /// Like [`Self::validate`], in one request, so that it reports all errors at once.
-    pub(super) async fn validate_release(
+    /// Validates a release, and returns what it would do.
+    pub(super) async fn plan_release(
         &self,
         leader: &Leader,
         rest: &DefineRelease,
-    ) -> anyhow::Result<(Plan, JobChanges)> {
-        let workloads = self.checkable(leader).await?;
-        let (services, jobs): (Vec<&Workload>, Vec<&Workload>) =
-            workloads.iter().partition(|workload| workload.kind.is_service());
-        let checked =
-            leader.call_as(self.release(&workloads, rest).query("dryRun", &true).request).await;
-        let ReleasePlan { plan, jobs, .. } =
-            checked.map_err(|error| locate(error, &[("services", &services), ("jobs", &jobs)]))?;
-        print_warnings(&plan);
-        Ok((plan, JobChanges { jobs, ..JobChanges::default() }))
+    ) -> anyhow::Result<ReleasePlan> {
+        let planned = leader.call_as(self.release(rest).query("dryRun", &true).request).await;
+        planned.map_err(|error| locate(error, &self.workloads.iter().collect::<Vec<_>>()))
     }
 
-    /// Returns the workloads without the mounts of secrets that do not exist yet, which the master would reject.
-    async fn checkable(&self, leader: &Leader) -> anyhow::Result<Vec<Workload>> {
-        let mut absent: Vec<_> = self.secrets.iter().map(|(name, _)| name.clone()).collect();
+    /// Creates the secrets that do not exist for the time of a `check` that cannot carry their values. They stay if it passes.
+    pub(super) async fn with_new_secrets<T>(
+        &self,
+        leader: &Leader,
+        check: impl Future<Output = anyhow::Result<T>>,
+    ) -> anyhow::Result<T> {
+        let mut absent: Vec<_> = self.secrets.iter().collect();
         if !absent.is_empty() {
             let Secrets { secrets } = leader.call(routes::SECRETS).await?;
-            absent.retain(|name| secrets.iter().all(|it| it.name != *name));
+            absent.retain(|(name, _)| secrets.iter().all(|it| it.name != *name));
         }
-        let workloads: Vec<_> =
-            self.workloads.iter().map(|workload| workload.without_secrets(&absent)).collect();
-        Ok(workloads)
+        store_secrets(leader, &absent).await?;
+        let result = check.await;
+        for (name, _) in absent.iter().filter(|_| result.is_err()) {
+            if let Err(error) = leader.call(routes::REMOVE_SECRET.at(name)).await {
+                say(&format!("warning: cannot remove the new secret {name}: {error:#}"));
+            }
+        }
+        result
     }
 
     /// Validates the deployment of some services, and returns what it would do.
@@ -163,16 +170,18 @@ impl Stack {
             return Ok(Plan::default());
         }
         let plan = self.submission(services).check(leader, true).await;
-        plan.map_err(|error| locate(error, &[("services", services)]))
+        plan.map_err(|error| locate(error, services))
     }
 
-    /// Validates all workloads before anything is stored.
+    /// Validates all workloads before anything that exists is changed.
     pub(super) async fn validate(&self, leader: &Leader) -> anyhow::Result<()> {
-        let workloads = self.checkable(leader).await?;
         let (services, jobs): (Vec<&Workload>, Vec<&Workload>) =
-            workloads.iter().partition(|it| it.kind.is_service());
-        print_warnings(&self.plan(leader, &services).await?);
-        self.define_jobs(leader, &jobs, true).await
+            self.workloads.iter().partition(|it| it.kind.is_service());
+        let check = async {
+            print_warnings(&self.plan(leader, &services).await?);
+            self.define_jobs(leader, &jobs, true).await
+        };
+        Box::pin(self.with_new_secrets(leader, check)).await
     }
 
     /// Deploys all services and waits. It supersedes a running deployment of the same services.
@@ -185,15 +194,15 @@ impl Stack {
         flags.deploy(leader, &[self.submission(&self.services())]).await
     }
 
+    /// Uploads the files. The masters delete those that no definition comes to use.
+    pub(super) async fn upload(&self, leader: &Leader) -> anyhow::Result<()> {
+        self.files.upload(leader).await
+    }
+
     /// Uploads the files and stores the secrets that differ. No service changes until it is deployed.
     pub(super) async fn store(&self, leader: &Leader) -> anyhow::Result<()> {
-        self.files.upload(leader).await?;
-        for (name, value) in &self.secrets {
-            leader
-                .call(routes::SET_SECRET.at(name).query("deploy", &false).with_bytes(value.clone()))
-                .await?;
-        }
-        Ok(())
+        self.upload(leader).await?;
+        store_secrets(leader, &self.secrets.iter().collect::<Vec<_>>()).await
     }
 
     /// Creates or replaces jobs, or only validates that.
@@ -214,8 +223,17 @@ impl Stack {
         if let Some(id) = &self.copy_of {
             change = change.query("copyOf", id);
         }
-        leader.call(change).await.map(drop).map_err(|error| locate(error, &[("jobs", jobs)]))
+        leader.call(change).await.map(drop).map_err(|error| locate(error, jobs))
     }
+}
+
+async fn store_secrets(leader: &Leader, secrets: &[&(String, Vec<u8>)]) -> anyhow::Result<()> {
+    for (name, value) in secrets {
+        leader
+            .call(routes::SET_SECRET.at(name).query("deploy", &false).with_bytes(value.clone()))
+            .await?;
+    }
+    Ok(())
 }
 
 /// Returns whether the files are those of the latest release, and that may have ignored restrictions.
@@ -248,7 +266,7 @@ pub(super) async fn delete_job_if_any(leader: &Leader, name: &str) -> anyhow::Re
     }
 }
 
-fn print_warnings(plan: &Plan) {
+pub(super) fn print_warnings(plan: &Plan) {
     for service in &plan.services {
         service
             .warnings
@@ -262,17 +280,9 @@ fn definitions<'a>(workloads: &[&'a Workload]) -> Vec<&'a Definition> {
 }
 
 /// Replaces the positions in a request, which the master's error names, with places in the Compose file.
-fn locate(error: anyhow::Error, lists: &[(&str, &[&Workload])]) -> anyhow::Error {
-    ServiceError::reword(error, |detail: &InvalidField| {
-        let (list, position) = detail.path.strip_prefix('/')?.split_once('(')?;
-        let ((_, workloads), (index, field)) =
-            (lists.iter().find(|(name, _)| *name == list)?, position.split_once(")/")?);
-        Some(
-            workloads
-                .get(index.parse::<usize>().ok()?)?
-                .report(field, &detail.errors.join(", "))
-                .to_string(),
-        )
+fn locate(error: anyhow::Error, workloads: &[&Workload]) -> anyhow::Error {
+    ServiceError::reword(error, |InvalidField { path, errors }| {
+        Some(Workload::locate(workloads.iter().copied(), path, &errors.join(", "))?.to_string())
     })
 }
 

@@ -1,6 +1,5 @@
 //! `mesolith compose up`: deploys what has changed.
 
-use std::io::{self, Write};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -8,23 +7,23 @@ use anyhow::bail;
 use clap::Args;
 use compose::{Bundle, Names, Target, Workload};
 use platform_state::projects::SOURCE_BYTES_MAX;
-use routes::types::{DefineRelease, JobChanges, Plan, ServiceState};
+use routes::types::{DefineRelease, ReleasePlan, ServiceState};
 
-use super::homes;
 use super::images::{BuildFlags, Policy};
 use super::inspect::Logs;
 use super::leftovers::{warn_of_skipped_edits, warn_of_unused_data};
 use super::project::{Deployed, ProjectFlags};
 use super::recreate::RecreateFlags;
-use super::releases;
-use super::stack::Stack;
+use super::scope::Isolation;
+use super::stack::{Stack, print_warnings};
+use super::submission::Submission;
 use super::waits::{await_removal, wait_until_healthy, warn_of_missing_instances};
+use super::{checkout, homes, releases};
 use crate::client::Leader;
-use crate::plain::plain;
 use crate::say::say;
 use crate::verbs::backups::unkept;
 use crate::verbs::ingress::report::announce;
-use crate::verbs::service::{WaitFlags, ensure_allowed, print_prediction};
+use crate::verbs::service::{WaitFlags, ensure_allowed};
 
 /// Deploy the services that have changed, and then follow the logs
 ///
@@ -142,46 +141,41 @@ impl Up {
             ..Target::default()
         };
         let policy = Policy { flags: self.images, is_dry_run: self.dry_run };
+        let names = Names::new(flags.namespace.as_deref(), &project.name);
+        // A build would already replace the other project's image.
+        checkout::check(leader, &names, &project).await?;
         let stack = Stack::prepare(leader, &project, target, policy).await?;
         // The masters have responded, so their restart must not make the command fail, least of all after its release.
         let leader = &leader.clone().with_retry_timeout(releases::OUTAGE_TIMEOUT);
         super::deletions::warn_of_unused(&deletions, &stack.workloads);
         let mut stack = self.recreate.apply(stack, &self.services);
+        stack.parameters.push(("checkout", checkout::describe(&project)));
         let source = project.release_source(stack.is_lenient);
-        let names = Names::new(flags.namespace.as_deref(), &project.name);
         let deployed = Deployed::read(leader, names, Some(project.service_names)).await?;
         let (remove, remove_jobs) = self.obsolete(&stack, &deployed);
         // The files can select nothing, for example through their profiles.
         let is_release = stack.workloads.len() + remove.len() + remove_jobs.len() > 0;
-        let mut request = DefineRelease {
-            remove,
-            remove_jobs,
-            snapshot: self.snapshot,
-            interrupt: self.interrupt,
-            ..DefineRelease::default()
-        };
-        let (plan, changes) = if is_release {
-            Box::pin(plan(leader, &mut stack, &deployed.names, &mut request)).await?
+        let request = DefineRelease { remove, remove_jobs, ..DefineRelease::default() };
+        let is_atomic = is_release && leader.call(routes::VOLUMES).await?.has_level_8;
+        let mut submission =
+            Submission { leader, stack: &stack, deployed: &deployed, request, is_atomic };
+        let plan = if is_release {
+            Box::pin(self.plan(&mut submission)).await?
         } else {
-            (Plan::default(), JobChanges::default())
+            ReleasePlan::default()
         };
         let (group, services) = (deployed.names.group(), stack.services());
-        ensure_allowed(&plan.services, &changes.jobs)?;
-        self.scope.apply(leader, &deployed.names, self.dry_run).await?;
         if self.dry_run {
-            print_plan(&stack, &plan, &changes, &request.remove_jobs)?;
+            self.scope.apply(leader, &deployed.names, Isolation::Planned).await?;
+            releases::print_plan(&plan)?;
             return Ok(ExitCode::SUCCESS);
         }
-        if self.snapshot {
-            unkept::check_group(leader, &group).await?;
-        }
-        stack.store(leader).await?;
-        homes::record(leader, &deployed.names, &request.remove).await?;
+        self.store(&submission).await?;
         let (wait, mut release) = (self.timeout.flags(), None);
         let code = if is_release {
-            request.source = encode(&source);
+            submission.request.source = encode(&source);
+            let started = Box::pin(submission.start(plan, accept)).await?;
             // From here on, the leader needs nothing of this client.
-            let started = releases::start(leader, &stack, &deployed.names, &mut request).await?;
             if !started.is_new && started.deployment_id.is_none() {
                 say("no changes");
                 warn_of_missing_instances(&deployed);
@@ -195,11 +189,46 @@ impl Up {
         if code != ExitCode::SUCCESS {
             return Ok(code);
         }
-        self.settle(leader, &deployed, &request.remove, &services).await?;
+        self.settle(leader, &deployed, &submission.request.remove, &services).await?;
         if let Some(number) = release.filter(|_| self.wait) {
             releases::ensure_in_place(leader, &group, number).await?;
         }
         self.conclude(leader, deployed, &services).await
+    }
+
+    /// Completes the request for the release, and validates it.
+    async fn plan(&self, submission: &mut Submission<'_>) -> anyhow::Result<ReleasePlan> {
+        let (leader, stack) = (submission.leader, submission.stack);
+        (submission.request.snapshot, submission.request.interrupt) =
+            (self.snapshot, self.interrupt);
+        if submission.is_atomic {
+            submission.request.secrets = stack.secret_values();
+            submission.request.isolated = self.scope.isolate;
+        }
+        let plan = if submission.is_atomic || self.dry_run {
+            submission.plan().await?
+        } else {
+            stack.with_new_secrets(leader, submission.plan()).await?
+        };
+        print_warnings(&plan.plan);
+        accept(&plan)?;
+        Ok(plan)
+    }
+
+    /// Stores what the request for the release does not carry.
+    async fn store(&self, submission: &Submission<'_>) -> anyhow::Result<()> {
+        let Submission { leader, stack, deployed: Deployed { names, .. }, .. } = *submission;
+        if self.snapshot {
+            unkept::check_group(leader, &names.group()).await?;
+        }
+        if submission.is_atomic {
+            stack.upload(leader).await?;
+            self.scope.apply(leader, names, Isolation::Released).await?;
+        } else {
+            stack.store(leader).await?;
+            self.scope.apply(leader, names, Isolation::Separate).await?;
+        }
+        homes::record(leader, names, &submission.request.remove).await
     }
 
     /// Reports what the release has left undone and where it serves, and then follows the logs.
@@ -249,9 +278,7 @@ impl Up {
     fn obsolete(&self, stack: &Stack, deployed: &Deployed) -> (Vec<String>, Vec<String>) {
         let names = &deployed.names;
         let is_obsolete = |id: &String| {
-            let is_renamed = |it: &Workload| {
-                it.id != *id && [names.service(&it.name), names.job(&it.name)].contains(id)
-            };
+            let is_renamed = |it: &Workload| it.replaces(names, id);
             if deployed.is_orphan(id) && !self.remove_orphans {
                 say(&format!("warning: the files lack {id}; --remove-orphans removes it"));
             }
@@ -265,35 +292,7 @@ impl Up {
     }
 }
 
-/// Validates a release, and closes the project to others if the release changes it.
-async fn plan(
-    leader: &Leader,
-    stack: &mut Stack,
-    names: &Names,
-    request: &mut DefineRelease,
-) -> anyhow::Result<(Plan, JobChanges)> {
-    let planned = releases::validate(leader, stack, names, request).await?;
-    if super::closing::close(leader, stack, &planned).await? {
-        return releases::validate(leader, stack, names, request).await;
-    }
-    Ok(planned)
-}
-
-fn print_plan(
-    stack: &Stack,
-    plan: &Plan,
-    changes: &JobChanges,
-    old_jobs: &[String],
-) -> anyhow::Result<()> {
-    print_prediction(plan)?;
-    let jobs = changes.jobs.iter().map(|it| format!("job {}: {}", it.name, it.action));
-    let removed = old_jobs.iter().map(|it| format!("job {it}: removed"));
-    let secrets = stack
-        .secrets
-        .iter()
-        .map(|(it, _)| format!("secret {it}: a new value restarts its services"));
-    jobs.chain(removed)
-        .chain(secrets)
-        .try_for_each(|it| writeln!(io::stdout(), "{}", plain(&it)))?;
-    Ok(())
+/// Fails if no agent allows a workload of a plan.
+fn accept(plan: &ReleasePlan) -> anyhow::Result<()> {
+    ensure_allowed(&plan.plan.services, &plan.jobs)
 }

@@ -1,0 +1,130 @@
+//! Describes the directory of a project to the masters, which reject the changes from another project of the same name.
+
+use std::collections::BTreeMap;
+use std::fs::read_to_string;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+use compose::{Names, Project};
+use platform_state::projects::Checkouts;
+use scheduler_core::services::Checkout;
+use serde_json::json;
+
+use super::project::ProjectFlags;
+use crate::client::Leader;
+
+/// The variables that differ between the checkouts of one project.
+const LOCAL_VARIABLES: [&str; 3] = ["HOME", "PWD", "COMPOSE_PROJECT_NAME"];
+/// The number of hexadecimal digits that identify the files.
+const HASH_DIGITS: usize = 16;
+
+/// Returns the value of the parameter `checkout`.
+pub(super) fn describe(project: &Project) -> String {
+    let directory = Path::new(&project.directory);
+    let directory = directory.canonicalize().unwrap_or_else(|_| directory.into());
+    let source = &project.source;
+    let variables =
+        source.variables.iter().filter(|(name, _)| !LOCAL_VARIABLES.contains(&name.as_str()));
+    let mut texts: Vec<_> = source.documents.values().chain(source.env_files.values()).collect();
+    texts.sort();
+    let files = json!([texts, variables.collect::<BTreeMap<_, _>>()]).to_string();
+    let identity = Checkouts {
+        repositories: repositories(&directory).unwrap_or_default(),
+        directories: Vec::from_iter(last_names(&directory.to_string_lossy())),
+        files: vec![pki::fingerprint(files.as_bytes())[..HASH_DIGITS].into()],
+    };
+    json!(Checkout { identity, named: project.is_named }).to_string()
+}
+
+/// Fails if a project has only its directory's name in common with the deployed one.
+pub(super) async fn check(leader: &Leader, names: &Names, project: &Project) -> anyhow::Result<()> {
+    if !project.is_named {
+        leader
+            .call(routes::PROJECT.at(&names.group()).query("checkout", &describe(project)))
+            .await?;
+    }
+    Ok(())
+}
+
+/// Like [`check`], for the files that the flags select. The command itself reports those that do not load.
+pub(super) async fn check_files(leader: &Leader, flags: &ProjectFlags) -> anyhow::Result<()> {
+    let Ok(Some(project)) = flags.load_if_any() else { return Ok(()) };
+    let names = Names::new(flags.namespace.as_deref(), &project.name);
+    check(leader, &names, &project).await.context("cannot use the project")
+}
+
+/// Returns the last two names of a path. Azure's URLs have `_git` between the owner and the repository.
+fn last_names(path: &str) -> Option<String> {
+    let names: Vec<_> =
+        path.split('/').filter(|name| !["", "_git", ".git"].contains(name)).collect();
+    Some(names[names.len().saturating_sub(2)..].join("/").to_lowercase())
+        .filter(|it| !it.is_empty())
+}
+
+/// Returns the owner and the name of a remote, which are the same for all its protocols and mirrors.
+fn remote_name(url: &str) -> Option<String> {
+    let path = match url.split_once("://") {
+        Some((_, rest)) => rest.split_once('/')?.1,
+        None => url.split_once(':').map_or(url, |(_, path)| path),
+    };
+    Some(last_names(path.split('?').next()?)?.trim_end_matches(".git").into())
+}
+
+/// Lists each remote of the enclosing Git repository, followed by the directory's path in it.
+fn repositories(directory: &Path) -> Option<Vec<String>> {
+    let root = directory.ancestors().find(|parent| parent.join(".git").exists())?;
+    let path = directory.strip_prefix(root).ok()?.to_string_lossy().to_lowercase();
+    let (config, mut is_remote) = (read_to_string(git_directory(root).join("config")).ok()?, false);
+    let names = config.lines().map(str::trim).filter_map(|line| {
+        if line.starts_with('[') {
+            is_remote = line.starts_with("[remote ");
+        }
+        let (_, url) = line.split_once('=').filter(|(key, _)| is_remote && key.trim() == "url")?;
+        remote_name(url.trim().trim_matches('"'))
+    });
+    Some(names.map(|name| format!("{name}/{path}").trim_end_matches('/').to_owned()).collect())
+}
+
+/// Finds the directory with the configuration. In a worktree or a submodule, `.git` is a file that leads to it.
+fn git_directory(root: &Path) -> PathBuf {
+    let Ok(link) = read_to_string(root.join(".git")) else { return root.join(".git") };
+    let own = root.join(link.trim_start_matches("gitdir:").trim());
+    own.join(read_to_string(own.join("commondir")).unwrap_or_default().trim())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_remote_has_one_name_and_no_credentials() {
+        for url in [
+            "git@example.org:Acme/shop.git",
+            "https://ci:token@example.org/acme/shop",
+            "ssh://git@example.org:7999/acme/shop.git/",
+            "https://example.org/company/acme/_git/shop",
+            "/srv/acme/shop/.git",
+        ] {
+            assert_eq!(remote_name(url).as_deref(), Some("acme/shop"), "{url}");
+        }
+        assert_eq!(remote_name("https://ci:token@example.org/shop.git").as_deref(), Some("shop"));
+    }
+
+    #[test]
+    fn a_worktree_has_the_remotes_of_its_repository() {
+        let root = tempfile::tempdir().expect("a directory");
+        let config = "[remote \"origin\"]\n\turl = git@example.org:acme/shop.git\n[submodule \"a\"]\n\turl = /other/a\n";
+        for (name, text) in [
+            ("main/.git/config", config),
+            ("main/.git/worktrees/fix/commondir", "../..\n"),
+            ("fix/.git", "gitdir: ../main/.git/worktrees/fix\n"),
+        ] {
+            let path = root.path().join(name);
+            std::fs::create_dir_all(path.parent().expect("a parent")).expect("it is created");
+            std::fs::write(path, text).expect("it is written");
+        }
+        for (directory, name) in [("main", "acme/shop"), ("fix/deploy", "acme/shop/deploy")] {
+            assert_eq!(repositories(&root.path().join(directory)), Some(vec![name.to_owned()]));
+        }
+    }
+}
