@@ -96,3 +96,25 @@ test("a renamed service does not write to a volume next to its orphan", async ()
   assert(status === 422 && text.includes("/data/old still writes to the volume 'db'"), text);
   assert((await post("force=true", { ...project("new"), removeOrphans: true })).status < 300);
 });
+
+test("up and rollback work during an upgrade, and a rejected up leaves no new secret", async (context) => {
+  const upgrading = new Cluster();
+  context.after(() => upgrading.stop());
+  await upgrading.start(1, ["--cluster-network", "--max-feature-level=7"]);
+  const compose = (...words) => upgrading.cli("compose", `--file=${upgrading.dir}/compose.yaml`, ...words, `--master=${upgrading.masters}`);
+  const secrets = async () => (await (await upgrading.fetch("/api/workloads/secrets")).json()).secrets.map((it) => it.version);
+  const up = (value, keys = "") => {
+    writeFileSync(`${upgrading.dir}/key`, value);
+    const web = `{image: a, scale: 0, secrets: [key], ${keys}}`;
+    writeFileSync(`${upgrading.dir}/compose.yaml`, `{name: shop, services: {web: ${web}}, secrets: {key: {file: key}}}`);
+    return compose("up", "-d");
+  };
+  await assert.rejects(up("bad", "x-mesolith: {constraints: ['a:LIEK:b']}"), /constraints/);
+  assert.deepEqual(await secrets(), []);
+  await up("good");
+  const good = await secrets();
+  await up("wrong");
+  assert.notDeepEqual(await secrets(), good);
+  await compose("rollback");
+  assert.deepEqual(await secrets(), good);
+});
