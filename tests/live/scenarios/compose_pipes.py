@@ -188,6 +188,10 @@ def check_pulls(project: Project, name: str) -> None:
     assert release(pull_policy="always") == release(pull_policy="always")
     push(project.directory, name, "third")
     assert release(pull_policy="always")[0] == "third"
+    # The registry's image stands in for a build that cannot run only if the file asks for that.
+    (project.directory / "compose.yaml").write_text(json.dumps({"services": {"db": IDLE | {"image": name, "build": "absent"}}}))
+    project.run("up", "-d", status=1, error="pass --no-build")
+    assert release(build="absent", pull_policy="missing")[0] == "third"
     (project.directory / "compose.yaml").write_text(json.dumps({"services": {"db": {"image": f"{name}-absent"}}}))
     project.run("pull", status=1, error="cannot pull")
     assert list(json.loads(project.hosts.request("GET", "/api/workloads/projects/team/my--shop")[1])["images"]) == [name]

@@ -15,6 +15,17 @@ const FLAGS: [(&str, &str); 9] = [
     ("no_cache_filter", "no-cache-filter"),
 ];
 
+/// Whether a registry's image may stand in for a build.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pulling {
+    /// The service has no `image`, or has `pull_policy: never`.
+    Never,
+    /// Only if the command asks for it. The registry's image can be older than the sources, or a stranger's.
+    OnRequest,
+    /// Its `pull_policy` asks for it.
+    Allowed,
+}
+
 /// The `build` of a service.
 #[derive(Clone, Debug)]
 pub struct Build {
@@ -34,8 +45,7 @@ pub struct Build {
     pub is_named: bool,
     /// Whether every `up` builds it.
     pub is_forced: bool,
-    /// Whether the file gives the name, which a registry may have too.
-    pub can_be_pulled: bool,
+    pub pulling: Pulling,
 }
 
 impl Project {
@@ -57,8 +67,11 @@ impl Project {
                 flags: flags(self, service, build, &mut warnings),
                 is_named: !service.str_of("image").is_empty(),
                 is_forced: service.str_of("pull_policy") == "build",
-                can_be_pulled: !service.str_of("image").is_empty()
-                    && service.str_of("pull_policy") != "never",
+                pulling: match (service.str_of("image"), service.str_of("pull_policy")) {
+                    ("", _) | (_, "never") => Pulling::Never,
+                    (_, "always" | "missing") => Pulling::Allowed,
+                    _ => Pulling::OnRequest,
+                },
             })
         });
         let builds = builds.collect();

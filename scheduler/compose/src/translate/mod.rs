@@ -38,7 +38,7 @@ pub use self::application::{Application, Kind, OneOff, Secret, Source, Target, U
 use self::context::{Context, Draft};
 pub use self::existing::{Existing, Home};
 pub use self::identity::ANCHOR_PREFIX;
-pub use self::image::Build;
+pub use self::image::{Build, Pulling};
 pub use self::names::{Names, volume_name};
 pub use self::workload::{Definition, Workload};
 use crate::load::{Bundle, Project, count_references};

@@ -1,6 +1,6 @@
 //! `build`, and the health check of an image.
 
-use compose::{OneOff, Project, Target};
+use compose::{OneOff, Project, Pulling, Target};
 use serde_json::{Value, json};
 
 use crate::project;
@@ -16,6 +16,20 @@ fn container(project: &Project, target: &Target) -> Value {
 }
 
 #[test]
+fn only_a_pull_policy_lets_a_registry_stand_in_for_a_build() {
+    for (policy, expected) in [
+        ("", Pulling::OnRequest),
+        ("pull_policy: never", Pulling::Never),
+        ("pull_policy: missing", Pulling::Allowed),
+        ("pull_policy: if_not_present", Pulling::Allowed),
+        ("pull_policy: always", Pulling::Allowed),
+    ] {
+        let project = load(&format!("services: {{web: {{build: ., image: site, {policy}}}}}"));
+        assert_eq!(project.builds().0[0].pulling, expected, "{policy}");
+    }
+}
+
+#[test]
 fn a_build_becomes_flags_and_names_its_image() {
     let project = load(
         "services:\n  Web:\n    depends_on: [z]\n    platform: linux/arm64\n    build: {context: app, dockerfile: Other, target: prod, \
@@ -23,9 +37,11 @@ fn a_build_becomes_flags_and_names_its_image() {
          z: {build: ., image: 'r.example/z:1', pull_policy: build}\nsecrets: {key: {environment: SET}}",
     );
     let (builds, warnings) = project.builds();
-    let names: Vec<_> =
-        builds.iter().map(|it| (&*it.image, it.is_forced, it.can_be_pulled)).collect();
-    assert_eq!(names, [("r.example/z:1", true, true), ("shop-web", false, false)]);
+    let names: Vec<_> = builds.iter().map(|it| (&*it.image, it.is_forced, it.pulling)).collect();
+    assert_eq!(
+        names,
+        [("r.example/z:1", true, Pulling::OnRequest), ("shop-web", false, Pulling::Never)]
+    );
     let web = &builds[1];
     assert_eq!((&web.context, &*web.dockerfile), (&format!("{}/app", project.directory), "Other"));
     assert_eq!(

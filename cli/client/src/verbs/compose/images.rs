@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, bail, ensure};
 use clap::Args;
-use compose::{Names, Project, Workload};
+use compose::{Names, Project, Pulling, Workload};
 use images::api::Image;
 use images::builder::{Builder, Recipe};
 use platform_state::images::{REGISTRY, Reference};
@@ -383,7 +383,7 @@ impl<'a> Store<'a> {
                     ));
                 }
                 return Ok(None);
-            } else if build.can_be_pulled && (no_build || is_pulled) {
+            } else if build.pulling != Pulling::Never && (no_build || is_pulled) {
                 return Ok(None);
             }
             ensure!(
@@ -397,9 +397,15 @@ impl<'a> Store<'a> {
             return Ok(is_new.then_some(format!("{REGISTRY}/{}", self.name_of(build)?)));
         }
         if let Err(error) = self.prepare(build)
-            && build.can_be_pulled
+            && build.pulling != Pulling::Never
             && !is_requested
         {
+            ensure!(
+                build.pulling == Pulling::Allowed || policy.flags.pull.is_some() && !build.is_forced,
+                build.place.report(format!(
+                    "cannot build {image}: {error}; to deploy the registry's image of that name, pass --no-build"
+                ))
+            );
             say(&format!(
                 "warning: {}",
                 build.place.report(format!("the agents pull {image} instead: {error}"))
