@@ -69,8 +69,8 @@ def attempts(site: Site, name: str) -> list[dict]:
 
 def results(site: Site) -> None:
     values, output = site.directory / "values", site.directory / "results"
-    lines = ["a  b", "$(id) 'ü' *", ""]
-    values.write_text("\n".join(lines) + "\n", encoding="utf-8-sig")
+    lines = ["a  b", "", "$(id) 'ü' *"]
+    values.write_text("\n".join(lines) + "\n\n", encoding="utf-8-sig")
     script = 'mkdir out; echo "$MESOLITH_JOB_VALUE" > out/value; seq 50000 > numbers; ln -s /nowhere link; test -n "$HOST"'
     job(site, "sweep", "--values", values, "--", script)
     assert "skipping link" in site.ann.run("job", "fetch", "zebra.sweep", "-o", output).stderr

@@ -47,8 +47,12 @@ fn read_values(path: &Path) -> anyhow::Result<String> {
     let mut bytes = Vec::new();
     File::open(path)?.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
     ensure!(bytes.len() <= FILE_BYTES_MAX, "the file exceeds {} MiB", FILE_BYTES_MAX >> 20);
-    let text = protocol::text_file::decode(&bytes)?;
-    ensure!(!text.is_empty(), "the file is empty");
+    let mut text = protocol::text_file::decode(&bytes)?;
+    let last = text.trim_end().len();
+    ensure!(last > 0, "the file is empty");
+    // The last value keeps its own trailing spaces.
+    text.truncate(text[last..].find('\n').map_or(text.len(), |length| last + length));
+    text.push('\n');
     if let Some(index) = text.lines().position(|line| line.len() > LINE_BYTES_MAX) {
         bail!("line {} exceeds 64 KiB", index + 1);
     }
@@ -70,4 +74,22 @@ fn enter(container: &mut Container, directory: &str) -> anyhow::Result<()> {
         ),
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn line_ends_and_trailing_blank_lines_do_not_change_the_values() {
+        let file = tempfile::NamedTempFile::new().expect("a temporary file");
+        let read = |text: &str| {
+            std::fs::write(&file, text).expect("written");
+            read_values(file.path()).ok()
+        };
+        for text in ["a\n\nb ", "a\n\nb \n", "a\n\nb \n\n \t\n", "a\r\rb \r\r", "a\r\n\r\nb \r\n"] {
+            assert_eq!(read(text).as_deref(), Some("a\n\nb \n"), "{text:?}");
+        }
+        assert_eq!(read("\n \n"), None);
+    }
 }
