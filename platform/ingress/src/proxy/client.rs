@@ -15,6 +15,7 @@ use super::budget::{Account, CONNECTION_BYTES, Charge, HEAD_COPIES, Ledger, TLS_
 use super::gate::Permit;
 use super::hold::HeldRequests;
 use super::limits::Limits;
+use super::presence::Presence;
 use super::table::Table;
 use super::upstream::Login;
 
@@ -36,6 +37,7 @@ pub(super) struct Client {
     pub(super) account: Rc<Account>,
     _charge: Charge,
     permit: Permit,
+    pub(super) presence: Presence,
     /// The client's address as text.
     pub(super) address: HeaderValue,
     pub(super) is_tls: bool,
@@ -82,6 +84,7 @@ impl Client {
         shared: Rc<Shared>,
         account: Rc<Account>,
         permit: Permit,
+        presence: Presence,
         is_tls: bool,
     ) -> Rc<Self> {
         let address = HeaderValue::try_from(permit.address.to_string());
@@ -91,6 +94,7 @@ impl Client {
             head: RefCell::new(Head { bytes: Vec::new(), charge: account.charge(0) }),
             account,
             permit,
+            presence,
             address: address.unwrap_or_else(|_| HeaderValue::from_static("unknown")),
             is_tls,
             requests: Cell::new(0),

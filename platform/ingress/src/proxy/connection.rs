@@ -22,6 +22,7 @@ use super::client::{Client, Shared, Standstill, Tunnel};
 use super::forward::Routed;
 use super::gate::{self, Permit};
 use super::limits::{HEAD_BYTES_MAX, STREAM_BUFFER_BYTES};
+use super::presence::ClientSocket;
 use super::upload::Inbound;
 use super::websocket::Frames;
 use super::wire::{Stream, Wire};
@@ -68,7 +69,8 @@ pub(super) async fn open(
             permit = permit.transfer(address)?;
             account.source.set(gate::source(address));
         }
-        let (client, mut is_http1) = (Client::new(shared, account, permit, is_tls), true);
+        let (socket, presence) = ClientSocket::new(socket);
+        let (client, mut is_http1) = (Client::new(shared, account, permit, presence, is_tls), true);
         let stream: Box<dyn Stream> = if is_tls {
             let mut stream = Box::pin(client.shared.acceptor.accept(socket)).await.ok()?;
             stream.get_mut().1.set_buffer_limit(Some(STREAM_BUFFER_BYTES));

@@ -30,6 +30,8 @@ use super::upload::{Failure, RequestBody, Upload};
 use super::upstream::{Lease, Sender, Upstream};
 
 const SLOW: Refusal = Refusal(StatusCode::REQUEST_TIMEOUT, "The body arrives too slowly\n");
+const ABANDONED: Refusal =
+    Refusal(StatusCode::BAD_REQUEST, "The client has closed its connection\n");
 const UNREACHABLE: Refusal = Refusal(StatusCode::BAD_GATEWAY, "Cannot connect to the service\n");
 const BROKEN: Refusal = Refusal(StatusCode::BAD_GATEWAY, "The service sent no valid response\n");
 const NO_INSTANCE: Refusal =
@@ -153,6 +155,10 @@ impl Exchange {
                 *hold = shared.held.admit(&self.rule.service, bytes, limit);
             }
             hold.as_mut().ok_or(CROWDED)?.wait(&self.rule.gap, remaining, !tried.is_empty()).await;
+            if client.presence.has_left() {
+                return Err(ABANDONED);
+            }
+            self.upload.note_held();
             tried.clear();
         }
     }
@@ -189,6 +195,7 @@ impl Exchange {
         match self.upload.failure() {
             Some(Failure::Slow) => return Err(SLOW),
             Some(Failure::Invalid) => return Err(INVALID),
+            Some(Failure::Abandoned) => return Err(ABANDONED),
             None => {}
         }
         let is_unprocessed = is_unread(error.error()) || is_refused(error.error());

@@ -24,6 +24,7 @@ mod log_line;
 mod long_poll;
 mod memory;
 mod origin;
+mod presence;
 mod proxy_protocol;
 mod reply;
 mod request_line;

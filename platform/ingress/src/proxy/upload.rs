@@ -53,6 +53,8 @@ pub(super) enum Failure {
     Slow,
     #[error("the request's body is invalid")]
     Invalid,
+    #[error("the client has closed its connection")]
+    Abandoned,
 }
 
 /// The body of one request, across the attempts to send it. The default is empty.
@@ -80,6 +82,7 @@ struct Receiving {
     /// How much the client can send while the instance accepts nothing.
     backlog: usize,
     timeout: Option<Pin<Box<Sleep>>>,
+    was_held: bool,
 }
 
 impl Upload {
@@ -100,6 +103,7 @@ impl Upload {
             received: 0,
             backlog,
             timeout: None,
+            was_held: false,
         };
         Self(Some(Rc::new(RefCell::new(State {
             receiving: Some(receiving),
@@ -121,6 +125,14 @@ impl Upload {
             .as_ref()
             .and_then(|state| Some(state.borrow().receiving.as_ref()?.backlog))
             .unwrap_or(0)
+    }
+
+    /// Makes the body fail before its end if its client has left. The kernel of a client that has given up on a held request
+    /// still sends the rest of a large body, and only then the end of the connection.
+    pub(super) fn note_held(&self) {
+        if let Some(state) = &self.0 {
+            state.borrow_mut().receiving.iter_mut().for_each(|own| own.was_held = true);
+        }
     }
 
     /// Starts or stops keeping a copy. It must start before anything is read.
@@ -180,6 +192,12 @@ impl State {
             self.failure = Some(Failure::Slow);
             return Poll::Ready(Some(Err(Failure::Slow.into())));
         };
+        let is_last =
+            frame.as_ref().is_none_or(Frame::is_trailers) || receiving.inbound.is_end_stream();
+        if is_last && receiving.was_held && client.presence.has_left() {
+            self.failure = Some(Failure::Abandoned);
+            return Poll::Ready(Some(Err(Failure::Abandoned.into())));
+        }
         frame.as_mut().and_then(Frame::trailers_mut).into_iter().for_each(headers::strip_reserved);
         let data = frame.as_ref().and_then(Frame::data_ref);
         receiving.received += data.map_or(0, Bytes::len);

@@ -6,34 +6,18 @@ use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
 use bytes::Bytes;
-use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
-use tokio_rustls::server::TlsStream;
 
 use super::budget::{BLOCKED_BYTES, Charge};
 use super::client::Client;
 use super::request_line::Position;
 
 /// A byte stream over TCP.
-pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin {
-    fn socket(&self) -> &TcpStream;
-}
+pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin {}
 
-impl Stream for TcpStream {
-    fn socket(&self) -> &TcpStream {
-        self
-    }
-}
-
-impl Stream for TlsStream<TcpStream> {
-    fn socket(&self) -> &TcpStream {
-        self.get_ref().0
-    }
-}
+impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
 
 /// The stream of a [`Client`].
 pub(super) struct Wire {
@@ -100,7 +84,7 @@ impl Drop for Wire {
     fn drop(&mut self) {
         if self.client.is_blocked.get() || self.client.account.is_shed() {
             // A reset frees the kernel's buffers too.
-            let _ = SockRef::from(self.stream.socket()).set_linger(Some(Duration::ZERO));
+            self.client.presence.reset_on_close();
         }
     }
 }

@@ -3,7 +3,7 @@
 use ingress::config::{Endpoint, Guard, Route};
 use ingress::proxy::Limits;
 use ingress::report::Traffic;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::task::JoinSet;
 
@@ -80,6 +80,31 @@ async fn a_client_that_leaves_is_no_longer_held() {
     let fixture = Fixture::new(vec![holding(&[])], Limits::default()).await;
     drop(held(&fixture).await);
     eventually(async || fixture.proxy.connections() == 0).await;
+}
+
+#[tokio::test]
+async fn a_held_request_whose_client_has_left_never_reaches_an_instance_completely() {
+    // The end of the connection has arrived behind the first body, and waits in the client's kernel behind the second.
+    for size in [40_000, 300_000] {
+        let mut fixture = Fixture::new(vec![holding(&[])], Limits::default()).await;
+        let head = format!("POST / HTTP/1.1\r\nhost: shop.test\r\ncontent-length: {size}\r\n\r\n");
+        let mut client = fixture.send(&head).await;
+        soon(client.write_all(&vec![b'#'; size])).await.expect("sent");
+        rest(&mut fixture.send("GET / HTTP/1.0\r\nhost: other.test\r\n\r\n").await).await;
+        drop(client);
+        let (endpoint, listener) = raw_instance("new").await;
+        fixture.set_routes(vec![holding(&[&endpoint])]).await;
+        let mut received = Vec::new();
+        let read = async {
+            listener.accept().await.expect("a connection").0.read_to_end(&mut received).await
+        };
+        tokio::select! {
+            biased;
+            _ = read => {}
+            () = eventually(async || fixture.proxy.connections() == 0) => {}
+        }
+        assert!(String::from_utf8_lossy(&received).matches('#').count() < size, "{size}");
+    }
 }
 
 #[tokio::test]
