@@ -122,7 +122,10 @@ impl Hub {
     }
 
     /// Records the reports that a stream has delivered.
-    pub(crate) fn receive(&self, agent: AgentId, stream: u64, reports: Reports) {
+    pub(crate) fn receive(&self, agent: AgentId, stream: u64, mut reports: Reports) {
+        if let Some(clock) = &mut reports.clock {
+            clock.received_ms = Some(crate::config::clock::wall().0);
+        }
         if let Some((_, all)) = self.lock().get_mut(&agent).filter(|it| it.0 == stream) {
             all.merge(reports);
         }

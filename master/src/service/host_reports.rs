@@ -37,6 +37,7 @@ pub(super) fn gather(master: &Master, state: &State, view: View<'_>) -> HostRepo
             encrypted_links,
             memory_shortage: feed.report(id, |all| &all.memory_shortage),
             disk_shortage: feed.report(id, |all| &all.disk_shortage),
+            clock: feed.report(id, |all| &all.clock).map(|clock| clock.fault().unwrap_or_default()),
             record: feed.report(id, |all| &all.host),
             log_shipping: feed.report(id, |all| &all.log_shipping),
             proxy: feed.report(id, |all| &all.ingress).map(|report| report.problems),

@@ -18,4 +18,4 @@ mod view_file;
 
 pub use feed::Feed;
 pub use message::{FromLeader, ToLeader, Update};
-pub use reports::{Reports, Select};
+pub use reports::{Clock, Reports, Select};

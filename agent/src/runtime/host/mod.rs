@@ -8,9 +8,9 @@ mod tools;
 
 use std::net::IpAddr;
 use std::sync::mpsc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use agent_channel::Feed;
+use agent_channel::{Clock, Feed};
 use agent_config::Flags;
 use host_record::{ENTRIES_MAX, Record};
 use protocol::v1::AgentInfo;
@@ -41,7 +41,13 @@ pub(crate) fn observe(
         kernel: kernel.trim().into(),
         ..Record::default()
     };
+    let mut read_at = None::<Instant>;
     repeat("observe-host", move || {
+        if read_at.is_none_or(|at| at.elapsed() >= Clock::INTERVAL) {
+            read_at = Some(Instant::now());
+            let wall_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
+            feed.report(|all| &mut all.clock, &Clock { wall_ms, received_ms: None });
+        }
         if tools.refresh() {
             record.tools = tools.versions();
             let needs_kernel =

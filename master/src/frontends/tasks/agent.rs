@@ -134,6 +134,15 @@ impl<'a> Link<'a> {
     /// knows no tokens, so it receives the password of a token's principal.
     fn credentials(&self) -> Result<Option<HeaderValue>, ApiError> {
         let (access, headers) = (&self.master.access, &self.client.headers);
+        // A node that rejects the master's certificate asks for a password.
+        if access.is_managed()
+            && let Some(fault) = self.clock_fault()
+        {
+            let host = &self.agent.description.hostname;
+            return Err(ApiError::BadGateway(format!(
+                "host {host} rejects the master's certificate: {fault}"
+            )));
+        }
         let password = || {
             let principal = access.principal_of(headers)?;
             let credential = Credential::new(&*principal, access.credentials().secret(&principal)?);
@@ -175,7 +184,12 @@ impl<'a> Link<'a> {
     }
 
     fn unreachable(&self, cause: &dyn std::fmt::Display) -> ApiError {
-        ApiError::BadGateway(format!("no response from {}: {cause}", self.address()))
+        let clock = self.clock_fault().map_or_default(|fault| format!("; {fault}"));
+        ApiError::BadGateway(format!("no response from {}: {cause}{clock}", self.address()))
+    }
+
+    fn clock_fault(&self) -> Option<String> {
+        self.master.feed.report(self.agent.id, |all| &all.clock)?.fault()
     }
 
     /// Returns the path under which the agent publishes the sandbox with the virtual path `directory`. On a Mesos agent,

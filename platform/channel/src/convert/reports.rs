@@ -36,7 +36,8 @@ kinds!(
     excesses,
     memory_shortage,
     disk_shortage,
-    host
+    host,
+    clock
 );
 
 fn limited<P: prost::Message>(kind: &str, report: Option<P>) -> Option<P> {
@@ -71,6 +72,7 @@ entries!(task_usage::load::Excesses => ExcessReport);
 entries!(task_usage::Report => UsageReport);
 fields!(task_usage::Usage => NamespaceUsage { used, excesses, layers, requeueable });
 
+fields!(crate::Clock => ClockReport { wall_ms } local received_ms);
 fields!(host_record::Record => HostRecord {
     architecture, kernel, tools, has_kernel_wireguard, memory_mb, swap_mb, ports, routes, data_paths, shortfalls
 });

@@ -93,6 +93,7 @@ codes! {
     MEMORY_LOW = "memory-low", "host", Everyone, Report, Warning, Outage("Host {} is short of memory");
     DISK_LOW = "disk-low", "host", Everyone, Report, Warning, Outage("Host {} is short of disk space");
     HOST_SHRUNK = "host-shrunk", "host", Everyone, Report, Warning, Outage("Host {} has lost resources");
+    CLOCK_WRONG = "clock-wrong", "host", Everyone, Report, Warning, Outage("The clock of host {} is wrong");
     NODE_CLONED = "node-cloned", "host", Members, Collected, Warning, Outage("Another machine uses the key of host {}");
     LOG_SHIPPING_FAILING = "log-shipping-failing", "host", Members, Report, Warning, Outage("Host {} cannot ship logs");
     RESTIC_UNSUITABLE = "restic-unsuitable", "host", Members, Report, Warning, Risk("Host {} cannot take backups");

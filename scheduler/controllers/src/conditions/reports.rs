@@ -37,6 +37,7 @@ pub struct AgentReport {
     pub encrypted_links: Vec<Ipv4Addr>,
     pub memory_shortage: Option<String>,
     pub disk_shortage: Option<String>,
+    pub clock: Option<String>,
     pub record: Option<Record>,
     pub log_shipping: Option<String>,
     pub proxy: Option<Vec<String>>,
@@ -126,6 +127,9 @@ impl HostReports {
             }
             findings.report(Code::MEMORY_LOW, host, causes(report.memory_shortage));
             findings.report(Code::DISK_LOW, host, causes(report.disk_shortage));
+            // An agent that sends its record without a clock never sends one.
+            let clock = report.clock.or_else(|| report.record.as_ref().map(|_| String::new()));
+            findings.report(Code::CLOCK_WRONG, host, causes(clock));
             check_record(host, report.record.as_ref(), findings);
             if platform.logs.url.is_some() {
                 let cause = self.log_headers_error.clone().or(report.log_shipping);
