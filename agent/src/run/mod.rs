@@ -183,8 +183,12 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
     let saved = history_file::run(config.work_dir.clone(), event_loop.data.clone());
     let estimates = oversubscription.run(event_loop.data.clone(), inputs.clone());
     tracing::info!(%address, work_dir = %config.work_dir.display(), "agent started");
-    let proxied =
-        Box::pin(crate::runtime::ingress::run(&config, feed.clone(), Arc::clone(&recorder)));
+    let proxied = Box::pin(crate::runtime::ingress::run(
+        &config,
+        feed.clone(),
+        Arc::clone(&recorder),
+        inputs.clone(),
+    ));
     let unregister_signal = unregister_on(unregister_signal, inputs.clone());
     let masters = (config.master.0.clone(), security.connect_options());
     let session = Session::new(

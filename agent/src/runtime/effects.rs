@@ -23,6 +23,7 @@ use futures::channel::oneshot;
 use futures::future::{BoxFuture, join_all};
 use protocol::agents::from_agent;
 use protocol::v1::executor;
+use task_preparation::observation::Observation;
 use task_slots::{Assignment, Next};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, sleep_until};
@@ -31,6 +32,7 @@ use super::confirmations::Confirmations;
 use super::health::Health;
 use super::replicas::{ReplicaReporter, report_unclaimed};
 use super::slots::Slots;
+use super::spared_data;
 
 /// Maximum number of concurrent container removals. More threads would only contend, but some wait for network plugins.
 const REMOVALS: usize = 32;
@@ -138,6 +140,23 @@ impl Effects {
             Effect::RetainReplicas { framework, ids } => self.retain_replicas(framework, &ids),
             Effect::InspectReplica { executor, container_id, pid } => {
                 tokio::spawn(self.reporter(executor, container_id).report_contents(pid));
+            }
+            Effect::RequestRoute { executor, container, target, request } => {
+                let container_id = container.id.clone();
+                // Without a context, the container has terminated.
+                if let Some(context) = self.containerizer.context(&(*container).into()) {
+                    let requested = checks::request_route(context.network, *target, *request);
+                    self.submit(
+                        requested.map(|found| Input::Observed(executor, container_id, found)),
+                    );
+                }
+            }
+            Effect::InspectData { executor, container_id } => {
+                let inspected =
+                    spared_data::is_unchanged(self.containerizer.directory(&container_id));
+                self.submit(inspected.map(|is_unchanged| {
+                    Input::Observed(executor, container_id, Observation::Data { is_unchanged })
+                }));
             }
             Effect::AdoptReplica(executor, container_id, replica) => {
                 let directory = self.containerizer.directory(&container_id);
@@ -376,10 +395,16 @@ impl Effects {
     fn wait(&self, executor: ExecutorKey, container_id: String) {
         let (ended, slots) = (self.containerizer.wait(&container_id), self.slots.clone());
         let ended = self.reporter(executor.clone(), container_id.clone()).follow(ended);
-        self.submit(ended.map(move |exit| {
+        let (directory, inputs) =
+            (self.containerizer.directory(&container_id), self.inputs.clone());
+        self.submit(async move {
+            let exit = ended.await;
             slots.remove(&container_id);
+            if spared_data::was_spared(&executor, directory).await {
+                drop(inputs.send(Input::DataSpared(container_id.clone())).await);
+            }
             Input::Exited { executor, container_id, exit }
-        }));
+        });
     }
 
     fn reporter(&self, executor: ExecutorKey, container_id: String) -> ReplicaReporter {

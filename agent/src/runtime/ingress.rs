@@ -8,10 +8,13 @@ use std::sync::Arc;
 use agent_channel::Feed;
 use agent_config::Flags;
 use agent_containers::isolators::LogStore;
+use agent_core::decide::Input;
 use ingress::config::{AGENTS_KEY, Config, KEY_PREFIX};
 use ingress::process::{self, Options};
+use ingress::report::InstanceCounts;
 use network::feed::Table;
-use tokio::sync::watch;
+use task_preparation::observation::Visits;
+use tokio::sync::{mpsc, watch};
 
 use super::host::listening_ports;
 use super::usage::Recorder;
@@ -25,6 +28,7 @@ pub(crate) fn run(
     flags: &Flags,
     feed: Feed,
     usage: Arc<Recorder>,
+    inputs: mpsc::Sender<Input>,
 ) -> impl Future<Output = ()> + use<> {
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
     let given = &flags.ingress;
@@ -46,7 +50,16 @@ pub(crate) fn run(
     };
     async move {
         let (configs, received) = watch::channel(None);
-        let count = move |counts| usage.count_requests(counts);
+        let count = move |counts: InstanceCounts| {
+            let visits = counts.iter().cloned().map(|(service, instance, [requests, errors])| {
+                Visits { service, instance, requests, errors }
+            });
+            if !counts.is_empty() {
+                // A busy agent skips a count.
+                drop(inputs.try_send(Input::Visited(visits.collect())));
+            }
+            usage.count_requests(counts);
+        };
         let supervising = process::supervise(options, received, is_published, count, |report| {
             feed.report(|all| &mut all.ingress, report);
         });

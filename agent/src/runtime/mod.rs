@@ -26,4 +26,5 @@ pub(crate) mod sandboxes;
 pub(crate) mod session;
 pub(crate) mod sizes;
 mod slots;
+mod spared_data;
 pub(crate) mod usage;

@@ -152,6 +152,7 @@ pub(crate) fn read_report(labels: Option<&Labels>) -> TaskReport {
         has_stale_files: None,
         slot_position: value_of(labels, POSITION).and_then(|text| text.parse().ok()),
         replica: None,
+        is_data_unchanged: false,
         accounting: None,
     }
 }

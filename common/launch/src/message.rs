@@ -154,6 +154,10 @@ pub struct TaskReport {
     /// The task's replica, once the agent knows more about it than the launch did.
     #[serde(skip_serializing_if = "is_default")]
     pub replica: Option<ReplicaStatus>,
+    /// Whether a terminated task has changed nothing in its writable mounts. It is false if that is unknown, and not in the
+    /// Mesos form.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_data_unchanged: bool,
     /// Only in the terminal update of a job's task, and not in the Mesos form.
     #[serde(skip_serializing_if = "is_default")]
     pub accounting: Option<task_slots::Accounting>,

@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 use bytes::Bytes;
+use task_preparation::observation::{Inquiry, Observation, Visits};
 use task_preparation::{Verdict, replica};
 use task_slots::{Assignment, Removal, Report};
 
@@ -19,6 +20,8 @@ pub enum Order {
     Prepare { launch: Bytes },
     /// Changes the containers that instances leave to their successors.
     Replica(replica::Order),
+    /// Requests an observation of a running task, unless the same one is in progress.
+    Observe { framework: String, task: String, inquiry: Inquiry },
 }
 
 /// An agent's message to the scheduler.
@@ -30,15 +33,21 @@ pub enum Notice {
     Prepared { framework: String, verdict: Verdict },
     /// Lists the data of deleted replicas.
     DataUnclaimed { framework: String, data: replica::Unclaimed },
+    /// Responds to [`Order::Observe`].
+    Observed { framework: String, task: String, observation: Observation },
+    /// Counts the requests to the services that have recently responded with a server error.
+    Visited { visits: Vec<Visits> },
 }
 
 impl Notice {
-    /// Returns the id of the framework whose tasks it is about.
-    pub fn framework(&self) -> &str {
+    /// Returns the id of the framework whose tasks it is about. A proxy knows none.
+    pub fn framework(&self) -> Option<&str> {
         match self {
             Self::SlotsProgressed { framework, .. }
             | Self::Prepared { framework, .. }
-            | Self::DataUnclaimed { framework, .. } => framework,
+            | Self::DataUnclaimed { framework, .. }
+            | Self::Observed { framework, .. } => Some(framework),
+            Self::Visited { .. } => None,
         }
     }
 }

@@ -8,7 +8,8 @@ const PREPARES: i32 = 10;
 const EXTENDS_MESOS: i32 = 18;
 /// The bit of an agent that reads the typed launch message.
 const LAUNCH_MESSAGE: i32 = 19;
-/// The capability of an agent that sets the owners of secrets and files. For a Mesos agent, its bit has another meaning.
+/// The capability of an agent that sets the owners of secrets and files, and responds to [inquiries](crate::observation).
+/// For a Mesos agent, its bit has another meaning.
 pub const SETS_OWNERS: i32 = 61;
 /// The bit that the leader gives an agent on the host of a master. For a Mesos agent, it has another meaning.
 pub const BESIDE_MASTER: i32 = 62;
@@ -79,6 +80,11 @@ impl Policy {
     /// Returns whether the agent sets the owners that a launch message names.
     pub fn sets_owners(self) -> bool {
         self.reads_launch_message() && self.0 & (1 << SETS_OWNERS) != 0
+    }
+
+    /// Returns whether the agent responds to [inquiries](crate::observation).
+    pub fn observes(self) -> bool {
+        self.sets_owners()
     }
 
     /// Returns whether the agent runs on the host of a master.

@@ -139,6 +139,10 @@ impl Wire for BuiltinWire {
         scheduler_render::replica_status(status)
     }
 
+    fn is_data_unchanged(&self, status: &statemachine::Status) -> bool {
+        scheduler_render::is_data_unchanged(status)
+    }
+
     fn kill_policy(&self, seconds: u32) -> Bytes {
         let grace = protocol::v1::DurationInfo { nanoseconds: i64::from(seconds) * 1_000_000_000 };
         prost::Message::encode_to_vec(&protocol::v1::KillPolicy { grace_period: Some(grace) })

@@ -153,6 +153,8 @@ bugs! {
     ClosedPortReady: "an instance is ready only once it answers";
     /// A new instance counts as healthy before its monitoring has ended.
     MonitorSkipped: "an update succeeds only after its monitoring";
+    /// A new instance counts as healthy although only it responds with server errors.
+    ServerErrorsIgnored: "an update with server errors never succeeds";
     /// An update continues after a new instance has crashed.
     CrashIgnored: "a crash fails its update";
     /// A service that has stopped first keeps the instance that never answers.

@@ -197,6 +197,7 @@ fn site_steps(bug: Bug) -> Option<Steps> {
     let (pick, release) = match bug {
         Bug::ClosedPortReady => (0, Release::Unhealthy),
         Bug::MonitorSkipped => (0, Release::Good),
+        Bug::ServerErrorsIgnored => (0, Release::Erroring),
         Bug::CrashIgnored => (0, Release::Crashing),
         Bug::FailedVersionStays => (1, Release::Unhealthy),
         Bug::OldVersionGetsNewData => (2, Release::Crashing),

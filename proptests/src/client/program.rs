@@ -52,6 +52,11 @@ impl Program {
         self.workload.starts_with("/site/")
     }
 
+    /// Returns whether it is one of the site's programs that write nothing, as half of them do.
+    pub fn spares_data(&self) -> bool {
+        self.is_site() && !self.written_at.is_multiple_of(2)
+    }
+
     /// Returns whether it exits with an error soon after its start.
     pub fn crashes(&self, host: u8, is_healed: bool) -> bool {
         self.release == Release::FailsOn(host)

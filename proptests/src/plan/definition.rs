@@ -36,6 +36,8 @@ pub enum Release {
     Unhealthy,
     /// They always exit with an error on this host.
     FailsOn(u8),
+    /// They open their port, and respond to every request with a server error. Only the site has such releases.
+    Erroring,
 }
 
 /// The variable parts of a service definition.

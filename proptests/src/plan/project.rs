@@ -47,7 +47,8 @@ impl Plan {
                     rng.between(4_000, end_ms)
                 };
                 let release =
-                    [Release::Good, Release::Crashing, Release::Unhealthy][rng.below(3) as usize];
+                    [Release::Good, Release::Crashing, Release::Unhealthy, Release::Erroring]
+                        [rng.below(4) as usize];
                 self.insert_at(at_ms, ProjectChange::UpSite(pick, release));
             }
         }

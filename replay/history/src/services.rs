@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use scheduler_core::model::releases::Kind;
-use scheduler_core::model::{AttemptEnd, Eviction, Outcome, Scale, Verdict};
+use scheduler_core::model::{AttemptEnd, Eviction, Evidence, Outcome, Scale, Verdict};
 use scheduler_core::{Event, Record};
 use statemachine::Batch;
 use task_slots::task_of_index;
@@ -228,6 +228,23 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
         Event::InstanceTaskEnded { instance, task, state: ended, .. } => {
             it.text("instance", instance).text("task_id", task).text("state", state(*ended))
         }
+        Event::UpdateObserved { evidence, .. } => match evidence {
+            Evidence::Baseline { route, is_served } => it
+                .text("route", route)
+                .text("previous_version", if *is_served { "serves" } else { "fails" }),
+            Evidence::Response { task, route, error } => {
+                it.text("task_id", task).text("route", route).maybe("error", error.as_deref())
+            }
+            Evidence::Visitors { task, error } => {
+                it.text("task_id", task).maybe("error", error.as_deref())
+            }
+            Evidence::DataUsed { task, is_unchanged: false } => {
+                it.text("task_id", task).text("data", "in use")
+            }
+            Evidence::DataUsed { task, .. } | Evidence::DataSpared { task } => {
+                it.text("task_id", task).text("data", "unchanged")
+            }
+        },
         Event::PortsProbed { instance, ports, .. } => it
             .text("instance", instance)
             .list("open_ports", ports.keys().filter(|port| ports[*port]))

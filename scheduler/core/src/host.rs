@@ -142,6 +142,11 @@ pub trait Wire: Debug + Sync {
     /// Returns what an update reports about the replica of its task.
     fn replica_status(&self, status: &Status) -> Option<task_preparation::replica::ReplicaStatus>;
 
+    /// Returns whether a terminal update reports that its task has changed nothing in its writable mounts.
+    fn is_data_unchanged(&self, _status: &Status) -> bool {
+        false
+    }
+
     /// Encodes a `KillPolicy` with this grace period.
     fn kill_policy(&self, seconds: u32) -> Bytes;
 

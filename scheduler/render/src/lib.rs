@@ -29,7 +29,7 @@ pub use message::is_confined;
 pub use ports::{BoundPort, bind};
 pub use recover::{Recovered, recover};
 pub use status::{
-    accounting, agent_status, check_report, image_digest, is_ready, replica_status, running_image,
-    skipped_edits, slot_position,
+    accounting, agent_status, check_report, image_digest, is_data_unchanged, is_ready,
+    replica_status, running_image, skipped_edits, slot_position,
 };
 pub use task_launch::SkippedEdits;

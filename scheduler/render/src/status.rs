@@ -63,6 +63,11 @@ pub fn skipped_edits(task: &Task) -> Option<task_launch::SkippedEdits> {
     statuses.find_map(|status| TaskReport::of(&status).into_skipped_edits())
 }
 
+/// Returns whether a terminal update reports that its task has changed nothing in its writable mounts.
+pub fn is_data_unchanged(status: &statemachine::Status) -> bool {
+    v1::TaskStatus::decode(&*status.payload).is_ok_and(|own| TaskReport::of(&own).is_data_unchanged)
+}
+
 /// Returns the position of the index that a task slot's terminal update is about.
 pub fn slot_position(status: &statemachine::Status) -> Option<u32> {
     TaskReport::of(&v1::TaskStatus::decode(&*status.payload).ok()?).slot_position

@@ -3,8 +3,10 @@
 import random
 from dataclasses import dataclass, replace
 
-# A broken release exits before it answers, and a crashing one soon afterwards.
-BEHAVIORS = ("good", "slow", "broken", "crashing", "hanging")
+# A broken release exits before it answers, and a crashing one soon afterwards. A failing one responds to every request with 500.
+BEHAVIORS = ("good", "slow", "broken", "crashing", "hanging", "failing")
+# These keep running, so only their deadline ends the release.
+LASTING = ("hanging", "failing")
 PORTS = (8000, 8080, 9000)
 # Long enough for a container to start, and to write its log, on a loaded machine.
 DEADLINE_SECONDS = 20
@@ -31,11 +33,13 @@ class Release:
     # What happens `after` some seconds: the client is "killed", the next release "overlaps", or a "failover".
     incident: str | None = None
     after: float = 0
-    # Only a hanging release has one, and some of those wait for the default limit.
+    # Only a lasting failure has one, and some of those wait for the default limit.
     deadline: int | None = None
     # The name of its service. Another one than before is a rename, unless the service `is_added` beside the one that serves.
     name: str = "web"
     is_added: bool = False
+    # Whether it writes nothing to its volume.
+    spares_data: bool = False
 
     @property
     def is_good(self) -> bool:
@@ -52,17 +56,27 @@ SAMPLES = [(shape, [Release(1), release]) for shape, release in [
     (Shape(), Release(2, "broken", 8080, is_checked=True)),
     (Shape(order="stop-first"), Release(2, "crashing")),
     (WRITER, Release(2, "broken")),
+    (WRITER, Release(2, "broken", spares_data=True)),
+    (WRITER, Release(2, "failing", deadline=15, spares_data=True)),
+    (Shape(2), Release(2, "failing", is_checked=True, deadline=10)),
+    (Shape(), Release(2, "failing", deadline=10, name="app")),
+    # It fails the requests of visitors, and not those of the agent.
+    (Shape(), Release(2, "selective")),
     (Shape(), Release(2, name="app")),
     (Shape(), Release(2, "crashing", name="app")),
     (Shape(order="stop-first"), Release(2, "broken", name="app")),
 ]] + [(Shape(), [Release(1, "crashing")]), (Shape(), [Release(1), *2 * [Release(2, "hanging", deadline=5)]])]
+# Its first deployment listens only on 127.0.0.1, where its health check passes.
+SAMPLES += [(Shape(), [Release(1, "local", is_checked=True, deadline=10)])]
 
 
 def as_new(release: Release) -> Release:
-    """Adapts a release to a service that replaces none. A port that it never opens would only earn a warning."""
+    """Adapts a release to a service that replaces none. No version shows that it should respond, and an added one has no route."""
     if release.incident == "overlaps":
         release = replace(release, incident=None)
-    return replace(release, is_checked=True, deadline=DEADLINE_SECONDS) if release.behavior == "hanging" else release
+    if release.behavior not in LASTING:
+        return release
+    return replace(release, behavior="hanging", is_checked=release.is_checked or release.is_added, deadline=DEADLINE_SECONDS)
 
 
 def releases(rng: random.Random, behaviors: list[str]) -> list[Release]:
@@ -72,7 +86,7 @@ def releases(rng: random.Random, behaviors: list[str]) -> list[Release]:
     def draw(behavior: str, may_overlap: bool = False) -> Release:
         port = result[-1].port if result and rng.random() < 0.5 else rng.choice(PORTS)
         incident = rng.choice([None, None, None, "killed", "failover", *2 * ["overlaps" if may_overlap else None]])
-        deadline = DEADLINE_SECONDS if behavior == "hanging" and rng.random() < 0.96 else None
+        deadline = DEADLINE_SECONDS if behavior in LASTING and rng.random() < 0.96 else None
         return Release(len(result) + 1, behavior, port, rng.random() < 0.33, incident, round(rng.uniform(0, 6), 1), deadline, name)
 
     if rng.random() < 0.25:
@@ -84,7 +98,9 @@ def releases(rng: random.Random, behaviors: list[str]) -> list[Release]:
             name = f"web{position}"
         release = draw(behavior, position < len(behaviors))
         if change == "added" and result[-1].incident != "overlaps":
-            release = replace(as_new(release), name=f"added{position}", is_added=True)
+            release = as_new(replace(release, name=f"added{position}", is_added=True))
+        elif not release.incident and result[-1].incident != "overlaps":
+            release = replace(release, spares_data=rng.random() < 0.5)
         result.append(release)
     return result
 

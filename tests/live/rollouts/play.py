@@ -25,6 +25,7 @@ FIRST_PORT = 10_000
 # Each project has two published ports for its site, and then two for an added service.
 PORTS_PER_SERVICE = 2
 DOWN = ("down", "--volumes", "--remove-orphans")
+CAUSES = {"failing": "responds with 500, unlike the previous version", "selective": "most visitors", "local": "listens on 0.0.0.0"}
 
 
 def poll(what: str, condition: Callable[[], object], seconds: float = SETTLE_SECONDS, pause: float = 1) -> None:
@@ -96,6 +97,9 @@ class Project:
         service["ports"] = [f"{outer}:{inner}" for outer, inner in published if inner]
         service["networks"] = {"default": {"aliases": [f"release{release.number}"]}}
         service["x-mesolith"] = {} if release.is_added else {"ingress": {"host": f"{self.name}.test", "allow_http": True}}
+        if release.behavior == "selective":
+            # The single visitor needs that long on a loaded machine.
+            service["x-mesolith"]["monitor"] = "60s"
         if release.deadline:
             service["x-mesolith"]["deadline"] = f"{release.deadline}s"
         return service
@@ -168,6 +172,8 @@ class Project:
         expected = self.program.symptom if release.behavior == "broken" else f"starting release-{release.number}"
         if not release.is_good and expected not in output:
             self.without_log.append(release.number)
+        cause = CAUSES.get(release.behavior, "")
+        assert release.incident or cause in output, f"the error of release {release.number} lacks its cause: {output[-400:]}"
         warns = re.search(f"/{release.name} accepts no connections .* check the number", output)
         assert bool(warns) == bool(release.is_good and self.program.unused_port and not release.is_checked)
 
@@ -183,7 +189,7 @@ class Project:
             if is_handing_over:
                 self.settle()
             self.check_serves()
-        elif self.serving and self.shape.has_data:
+        elif self.serving and self.shape.has_data and not self.spares_data(release):
             assert status < 0 or "`mesolith compose rollback`" in self.output(release.number), "the error does not name the command"
             time.sleep(2)
             assert self.ports[0].get() != self.serving.number, "the old version has returned to newer data"
@@ -192,6 +198,9 @@ class Project:
         elif self.serving:
             self.settle()
             self.check_alias()
+
+    def spares_data(self, release: Release) -> bool:
+        return release.spares_data and not self.program.always_writes and self.kind_of(release) == "updates"
 
     def update(self, overlapping: list[Release]) -> None:
         # The kernel forwards a published port, and only the ingress can hold requests during a gap.
@@ -217,7 +226,7 @@ class Project:
         """Returns whether a bad release receives the site's requests, or stops its only instance."""
         if release.is_good or release.is_added:
             return False
-        answers = release.behavior == "crashing" or (release.behavior == "broken" and self.program.listens_early)
+        answers = release.behavior in ("crashing", "selective") or (release.behavior == "broken" and self.program.listens_early)
         return self.shape.has_gaps or (answers and self.kind_of(release) == "updates")
 
     def play(self, releases: list[Release]) -> None:

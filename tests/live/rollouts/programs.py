@@ -31,6 +31,14 @@ INSTALL_LOCK = true
 [log]
 LEVEL = Warn
 """
+FAILING_SERVER = r"""
+mkdir -p /tmp/failing/cgi-bin; cd /tmp/failing
+cat >cgi-bin/index.cgi <<'END'
+#!/bin/sh
+if [ "$HTTP_USER_AGENT" = "{spared}" ]; then status="200 OK"; else status="500 Internal Server Error"; fi
+printf "Status: $status\r\n\r\n"
+END
+chmod +x cgi-bin/index.cgi; httpd -f -p $PORT &"""
 
 
 @dataclass(frozen=True)
@@ -43,23 +51,29 @@ class Program:
     symptom: str
     # Whether it accepts connections before it finds that it is broken.
     listens_early: bool = False
+    # Whether every start writes to its volume.
+    always_writes: bool = False
     # A port that the file publishes, and the program never opens.
     unused_port: int | None = None
     settings: dict = field(default_factory=dict)
 
-    def script(self, release: Release) -> str:
+    def script(self, shape: Shape, release: Release) -> str:
         start = {
             "good": f"{self.command} &",
             "slow": f"sleep 3; {self.command} &",
             "broken": f"{self.fault}; {self.command} &",
             "crashing": f"{self.command} & until wget -qO /dev/null 127.0.0.1:$PORT; do sleep 0.2; done; sleep 2; exit 1",
             "hanging": "sleep 100000 &",
+            "failing": FAILING_SERVER.format(spared="nobody"),
+            "selective": FAILING_SERVER.format(spared="mesolith"),
+            "local": "httpd -f -h /tmp -p 127.0.0.1:$PORT &",
         }
-        return f"trap 'kill $!; wait; exit' TERM; echo starting $RELEASE\n{self.setup}\n{start[release.behavior]}\nwait $!"
+        write = f"touch {images.DATA}/$RELEASE; " if shape.has_data and not release.spares_data else ""
+        return f"trap 'kill $!; wait; exit' TERM; {write}echo starting $RELEASE\n{self.setup}\n{start[release.behavior]}\nwait $!"
 
     def service(self, shape: Shape, release: Release) -> dict:
         """Returns the keys of a Compose service, without its ports and routes."""
-        service = {"image": self.image, "command": ["sh", "-c", self.script(release).replace("$", "$$")],
+        service = {"image": self.image, "command": ["sh", "-c", self.script(shape, release).replace("$", "$$")],
                    "environment": {"RELEASE": f"release-{release.number}", "PORT": str(release.port)},
                    "deploy": {"replicas": shape.replicas}} | self.settings
         if shape.has_data:
@@ -67,8 +81,9 @@ class Program:
         elif shape.is_rolling or shape.order == "stop-first":
             service["deploy"]["update_config"] = {"order": shape.order}
         if release.is_checked:
-            service["healthcheck"] = {"test": f"wget -qO /dev/null 127.0.0.1:{release.port}", "interval": "10s",
-                                      "start_period": "20s", "start_interval": "1s"}
+            # A check that requests no page misses a failing release.
+            test = "true" if release.behavior == "failing" else f"wget -qO /dev/null 127.0.0.1:{release.port}"
+            service["healthcheck"] = {"test": test, "interval": "10s", "start_period": "20s", "start_interval": "1s"}
         return service
 
 
@@ -78,7 +93,7 @@ DJANGO = Program("django", f"cd /tmp; export SECRET_KEY=key PYTHONPATH={os.envir
 # The images have one user with a writable directory.
 GITEA = Program("gitea", f'export HOME={images.DATA} USER=postgres; echo "{GITEA_SETTINGS}" >/tmp/app.ini',
                 f"{os.environ.get('GITEA')} web -w $HOME -c /tmp/app.ini", "echo '[unclosed' >>/tmp/app.ini", "unclosed",
-                unused_port=22, settings={"user": "postgres"})
+                always_writes=True, unused_port=22, settings={"user": "postgres"})
 
 
 def save_images(registry: Path, with_applications: bool) -> None:

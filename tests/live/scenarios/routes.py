@@ -37,7 +37,8 @@ def populate(site: Site) -> dict[str, str]:
     ann, admin = site.ann, site.admin
     ann.workloads("PUT", "secrets/zebra/password", PRIVATE)
     own = {"environment": {"WORD": PRIVATE, "PASSWORD": {"secret": "zebra/password"}}, "labels": {PRIVATE: PRIVATE}}
-    web = template(f"echo {PRIVATE} | tee /data/rows; exec sleep 1000", **own, ports=[{"name": PRIVATE, "container": 80}])
+    command = f"echo {PRIVATE} | tee /data/rows; httpd -p 80 -h /tmp; exec sleep 1000"
+    web = template(command, **own, ports=[{"name": PRIVATE, "container": 80}])
     web["containers"][0]["mounts"] = [{"path": "/data", "source": {"volume": "data"}}]
     web["volumes"] = [{"name": "data", "size": 8}]
     routed = web | {"routes": [{"host": "zebra.test"}, {"host": f"{PRIVATE}.test"}]}

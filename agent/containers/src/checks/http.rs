@@ -120,7 +120,7 @@ async fn get(
     Err(format!("more than {REDIRECTS_MAX} redirects"))
 }
 
-fn root_cause(error: &(dyn Error + 'static)) -> String {
+pub(super) fn root_cause(error: &(dyn Error + 'static)) -> String {
     error.source().map_or_else(|| error.to_string(), root_cause)
 }
 

@@ -7,6 +7,7 @@ mod masking;
 mod output;
 mod pauses;
 mod probe;
+mod route;
 mod runner;
 
 use std::time::Duration;
@@ -18,6 +19,7 @@ use tokio::time::{Instant, sleep};
 pub use self::connect::connect;
 pub use self::pauses::excuse_until;
 pub(crate) use self::probe::run_hook;
+pub use self::route::request_route;
 use self::runner::Runner;
 use crate::container::CheckContext;
 

@@ -61,6 +61,18 @@ pub enum Effect {
         container_id: String,
         pid: i32,
     },
+    /// Send a request to a port of a running container, and report the response.
+    RequestRoute {
+        executor: ExecutorKey,
+        container: Box<ContainerLaunch>,
+        target: Box<(agent_model::check::TaskIp, task_checks::PortCheck)>,
+        request: Box<task_preparation::observation::RouteRequest>,
+    },
+    /// Report whether a running container has changed anything in its writable mounts.
+    InspectData {
+        executor: ExecutorKey,
+        container_id: String,
+    },
     /// Make a running container a replica.
     AdoptReplica(ExecutorKey, String, Box<task_preparation::replica::ReplicaLaunch>),
     /// Run these checks for a container's task.

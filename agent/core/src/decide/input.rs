@@ -50,6 +50,12 @@ pub enum Input {
     },
     /// A container has become a replica, or has data. The flag is whether it still runs.
     Replica(ExecutorKey, String, task_launch::ReplicaStatus, bool),
+    /// The result of an inquiry about a running container.
+    Observed(ExecutorKey, String, task_preparation::observation::Observation),
+    /// A container has exited without changing anything in its writable mounts. Its `Exited` follows.
+    DataSpared(String),
+    /// The proxies have forwarded these requests.
+    Visited(Vec<task_preparation::observation::Visits>),
     /// Deleted replicas of this framework have left data.
     Unclaimed(String, task_preparation::replica::Unclaimed),
     /// The containers of a launch are validated and have their images, unless there is an error.

@@ -27,6 +27,8 @@ pub(crate) const UPDATE_RETRY_MAX: Duration = Duration::from_mins(10);
 /// The state that is lost when the agent restarts.
 #[derive(Debug, Default)]
 pub struct LiveState {
+    /// When the proxies last saw a server error of each service.
+    pub(super) failing_services: BTreeMap<String, Instant>,
     pub is_connected: bool,
     /// Executors that exited during registration, with their wait status. The Hello listed them as running.
     pub(super) exits_since_hello: Vec<(ExecutorKey, i32)>,
@@ -104,6 +106,10 @@ pub struct LiveContainer {
     pub skipped_edits: Option<task_launch::SkippedEdits>,
     /// Its replica, if that has changed since the launch.
     pub replica: Option<task_launch::ReplicaStatus>,
+    /// The observations in progress: the requests by their routes, and the inspection of its data.
+    pub(super) inquiries: BTreeSet<Option<String>>,
+    /// Whether it has exited without changing anything in its writable mounts.
+    pub(super) has_spared_data: bool,
     /// Grace period of a kill that arrived before the start.
     pub kill_at_start: Option<Duration>,
     /// Grace period of the kill that follows its pre-stop hooks, once they have started.

@@ -21,6 +21,7 @@ mod kill;
 mod launch;
 mod leave;
 pub mod live;
+mod observations;
 mod oversubscribe;
 mod planned_check;
 mod preparation;
@@ -187,6 +188,9 @@ impl<'a> Transition<'a> {
             }
             Input::Prepared { preparation, error } => self.prepared(preparation, error),
             Input::Replica(key, id, status, runs) => self.replica_changed(&key, &id, status, runs),
+            Input::Observed(key, id, observation) => self.observed(key, &id, observation),
+            Input::DataSpared(id) => self.data_spared(&id),
+            Input::Visited(visits) => self.visited(visits),
             Input::Unclaimed(framework, data) => {
                 self.notify(Notice::DataUnclaimed { framework, data });
             }
@@ -231,6 +235,9 @@ impl<'a> Transition<'a> {
             Order::RemoveJob { framework, removal } => self.remove_job(&framework, removal),
             Order::Prepare { launch } => self.prepare(&launch),
             Order::Replica(order) => self.change_replicas(order),
+            Order::Observe { framework, task, inquiry } => {
+                self.observe(framework, task, inquiry);
+            }
         }
     }
 

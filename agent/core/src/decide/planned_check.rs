@@ -7,7 +7,7 @@ use agent_model::check::{Check, CheckDetails, CheckKind, CheckResult, TaskIp};
 use agent_model::error_text::shorten;
 use protocol::v1::check_info::Type;
 use protocol::v1::task_status::Reason;
-use task_checks::{HealthResult, Plan, ReadinessResult, Report, Response};
+use task_checks::{HealthResult, Plan, PortCheck, ReadinessResult, Report, Response};
 use task_launch::TaskReport;
 
 use super::Transition;
@@ -72,6 +72,11 @@ impl PlannedChecks {
     /// Returns the report for a status update. Mesos's own fields hold the results of its checks.
     pub(super) fn to_report(&self) -> Option<Report> {
         (!self.is_converted).then(|| self.report.clone())
+    }
+
+    /// Returns the probed port with this name.
+    pub(super) fn port(&self, name: &str) -> Option<&PortCheck> {
+        self.plan.ports.iter().find(|port| port.name == name)
     }
 
     /// Returns the checks to run: all but the readiness checks and ports that have passed.

@@ -31,7 +31,11 @@ impl Transition<'_> {
     }
 
     /// Returns the executor and the container of a command task whose program has started.
-    fn started_command(&self, framework_id: String, task: String) -> Option<(ExecutorKey, String)> {
+    pub(super) fn started_command(
+        &self,
+        framework_id: String,
+        task: String,
+    ) -> Option<(ExecutorKey, String)> {
         let key = ExecutorKey { framework_id, executor_id: task };
         let id = &self.state.executors.get(&key).filter(|it| it.is_command)?.container_id;
         self.live.containers.get(id)?.process.map(|_| (key, id.clone()))

@@ -92,6 +92,7 @@ impl Transition<'_> {
             status.container_status = container_id.map(|id| self.container_status(id));
             if let Some(live) = container_id.and_then(|id| self.live.containers.get(id)) {
                 status.healthy = live.checked.healthy;
+                report.is_data_unchanged = live.has_spared_data;
                 status.check_status.clone_from(&live.checked.check_status);
                 let planned = live.checked.planned.as_ref().filter(|_| !update.state.is_terminal());
                 report.checks = planned.and_then(|planned| planned.to_report());

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message;
 use protocol::agents::LaunchGroup;
-use task_preparation::replica;
+use task_preparation::{observation, replica};
 
 use super::macros::{fields, variants};
 use super::values::Convert;
@@ -14,11 +14,14 @@ variants!(task_orders::Order => Order in order {
     RemoveJob { framework, removal },
     Prepare { launch },
     Replica(order),
+    Observe { framework, task, inquiry },
 });
 variants!(task_orders::Notice => Notice in notice {
     SlotsProgressed { framework, reports },
     Prepared { framework, verdict },
     DataUnclaimed { framework, data },
+    Observed { framework, task, observation },
+    Visited { visits },
 });
 
 fields!(task_slots::Assignment => SlotAssignment { task, position, indexes, next, recorded });
@@ -38,6 +41,15 @@ variants!(replica::Order => ReplicaOrder in replica_order {
 fields!(replica::ReplicaLaunch => ReplicaLaunch { status, role, volume, scratch });
 fields!(replica::ReplicaStatus => ReplicaStatus { id, number, container, has_data, has_volumes } local contents);
 fields!(replica::Unclaimed => Unclaimed { volumes });
+
+variants!(observation::Inquiry => Inquiry in inquiry { Route(request), Data });
+fields!(observation::RouteRequest => RouteRequest { route, port, host, prefix, strips_prefix, is_h2c, timeout_ms });
+variants!(observation::Observation => Observation in observation {
+    Response { route, status },
+    NoResponse { route, cause },
+    Data { is_unchanged },
+});
+fields!(observation::Visits => Visits { service, instance, requests, errors });
 
 /// The scheduler has no protobuf types, and holds a launch in its encoded form.
 impl Convert<Option<LaunchGroup>> for Bytes {

@@ -16,6 +16,7 @@ use protocol::v1::TaskInfo;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use task_orders::{Notice, Order};
+use task_preparation::observation::{Inquiry, Observation, RouteRequest, Visits};
 use task_preparation::{Verdict, replica};
 use task_slots::{Assignment, Next, Progress, Removal};
 
@@ -82,7 +83,7 @@ impl Generator {
 
     pub(super) fn order(&mut self) -> Order {
         let (framework, task) = (self.text(), self.text());
-        match self.below(6) {
+        match self.below(7) {
             0 => Order::AssignSlots { framework, assignments: self.list(Self::assignment) },
             1 => Order::RemoveJob {
                 framework,
@@ -95,6 +96,22 @@ impl Generator {
             }
             3 => Order::Replica(replica::Order::Retain { framework, ids: self.list(Self::text) }),
             4 => Order::Replica(replica::Order::Adopt { framework, task, replica: self.replica() }),
+            5 => {
+                let request = self.maybe(|any| RouteRequest {
+                    route: any.text(),
+                    port: any.text(),
+                    host: any.text(),
+                    prefix: any.text(),
+                    strips_prefix: any.flag(),
+                    is_h2c: any.flag(),
+                    timeout_ms: any.long(),
+                });
+                Order::Observe {
+                    framework,
+                    task,
+                    inquiry: request.map_or(Inquiry::Data, Inquiry::Route),
+                }
+            }
             _ if self.flag() => Order::Replica(replica::Order::Inspect { framework, task }),
             _ => Order::Replica(replica::Order::Signal {
                 framework,
@@ -129,7 +146,7 @@ impl Generator {
 
     pub(super) fn notice(&mut self) -> Notice {
         let framework = self.text();
-        match self.below(3) {
+        match self.below(5) {
             0 => Notice::SlotsProgressed { framework, reports: self.list(Self::slot) },
             1 => Notice::Prepared {
                 framework,
@@ -138,6 +155,22 @@ impl Generator {
                     version: self.long(),
                     error: self.maybe(Self::text),
                 },
+            },
+            2 => {
+                let observation = match self.below(3) {
+                    0 => Observation::Response { route: self.text(), status: self.port() },
+                    1 => Observation::NoResponse { route: self.text(), cause: self.text() },
+                    _ => Observation::Data { is_unchanged: self.flag() },
+                };
+                Notice::Observed { framework, task: self.text(), observation }
+            }
+            3 => Notice::Visited {
+                visits: self.list(|any| Visits {
+                    service: any.text(),
+                    instance: any.text(),
+                    requests: any.long(),
+                    errors: any.long(),
+                }),
             },
             _ => Notice::DataUnclaimed {
                 framework,
@@ -266,6 +299,7 @@ impl Generator {
             memory: self.maybe(Self::usage),
             disk: self.maybe(Self::usage),
             log_shipping: self.maybe(Self::text),
+            clock: self.maybe(|any| crate::Clock { wall_ms: any.long(), received_ms: None }),
             ..Reports::default()
         }
     }

@@ -26,10 +26,15 @@ fn entry(path: &[u32], value: &[u8]) -> Vec<u8> {
 
 #[test]
 fn an_unknown_kind_of_message_is_no_error() {
-    for path in [&[LATER][..], &[1, LATER], &[2, LATER], &[2, 4, 1, LATER]] {
-        let message = || nested(path, b"x").into();
-        assert_eq!(codec::decode_from_leader(message()).expect("valid"), FromLeader::Unknown);
-        assert_eq!(codec::decode_to_leader(message()).expect("valid"), ToLeader::Unknown);
+    let common = [&[LATER][..], &[1, LATER], &[2, LATER]];
+    // The further paths lead into a replica's order, an inquiry and an observation.
+    for path in common.into_iter().chain([&[2, 4, 1, LATER][..], &[2, 5, 3, LATER]]) {
+        let message = nested(path, b"x").into();
+        assert_eq!(codec::decode_from_leader(message).expect("valid"), FromLeader::Unknown);
+    }
+    for path in common.into_iter().chain([&[2, 4, 3, LATER][..]]) {
+        let message = nested(path, b"x").into();
+        assert_eq!(codec::decode_to_leader(message).expect("valid"), ToLeader::Unknown);
     }
     assert_eq!(codec::decode_update(nested(&[LATER], b"x").into()).expect("valid"), None);
 }

@@ -57,6 +57,9 @@ fn order_fields(order: &Order) -> Value {
         }
         Order::Prepare { launch } => json!({"launch": launch.to_vec()}),
         Order::Replica(order) => json!({"replica": order}),
+        Order::Observe { framework, task, inquiry } => {
+            json!({"framework": framework, "task": task, "inquiry": inquiry})
+        }
     }
 }
 
@@ -69,6 +72,10 @@ fn notice_fields(notice: &Notice) -> Value {
             json!({"framework": framework, "verdict": verdict})
         }
         Notice::DataUnclaimed { framework, data } => json!({"framework": framework, "data": data}),
+        Notice::Observed { framework, task, observation } => {
+            json!({"framework": framework, "task": task, "observation": observation})
+        }
+        Notice::Visited { visits } => json!({"visits": visits}),
     }
 }
 

@@ -85,6 +85,10 @@ impl Agent {
             Effect::KillAfterHooks(container, grace) => self.kill(&container.id, grace, env),
             Effect::Await(executor, id) => {
                 self.report_replica(executor, &id, None, env);
+                // The agent reads this only for the terminal update.
+                if self.program_of(&id).is_some_and(|program| program.spares_data()) {
+                    self.inputs.push_back(Input::DataSpared(id.clone()));
+                }
                 self.wait_for(&id, Awaited::Exit);
             }
             Effect::AdoptReplica(executor, id, replica) => {
@@ -92,6 +96,15 @@ impl Agent {
             }
             Effect::InspectReplica { executor, container_id, .. } => {
                 self.inspect_replica(executor, container_id, env);
+            }
+            Effect::RequestRoute { executor, container, request, .. } => {
+                self.request_route(executor, container.id, request.route, env);
+            }
+            Effect::InspectData { executor, container_id } => {
+                let is_unchanged =
+                    self.program_of(&container_id).is_some_and(|own| own.spares_data());
+                let found = task_preparation::observation::Observation::Data { is_unchanged };
+                self.inputs.push_back(Input::Observed(executor, container_id, found));
             }
             Effect::RetainReplicas { framework, ids } => self.report_unclaimed(framework, &ids),
             Effect::WatchSlot(_, id) => self.watch_slot(&id, env),

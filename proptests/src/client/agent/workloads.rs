@@ -10,6 +10,7 @@ use futures::channel::oneshot;
 use prost::Message;
 use protocol::v1;
 use task_launch::{LaunchMessage, Mount};
+use task_preparation::observation::Observation;
 use task_preparation::replica::{ReplicaLaunch, Unclaimed};
 
 use super::Agent;
@@ -146,6 +147,30 @@ impl Agent {
         if !volumes.is_empty() {
             self.inputs.push_back(Input::Unclaimed(framework, Unclaimed { volumes }));
         }
+    }
+
+    pub(super) fn program_of(&self, id: &str) -> Option<Program> {
+        Program::of(self.containers.all.get(id)?.command.as_ref()?)
+    }
+
+    /// Responds to a request for a route.
+    pub(super) fn request_route(
+        &mut self,
+        executor: ExecutorKey,
+        id: String,
+        route: String,
+        env: &Environment,
+    ) {
+        let opened_at = self.containers.all.get(&id).and_then(|container| container.healthy_at);
+        let found = match self.program_of(&id).filter(|_| opened_at.is_some_and(|at| at <= env.now))
+        {
+            Some(program) if program.release == Release::Erroring => {
+                Observation::Response { route, status: 500 }
+            }
+            Some(_) => Observation::Response { route, status: 200 },
+            None => Observation::NoResponse { route, cause: "connection refused".into() },
+        };
+        self.inputs.push_back(Input::Observed(executor, id, found));
     }
 
     /// Runs a container's health check or probes its port, and schedules the next.

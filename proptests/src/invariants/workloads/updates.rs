@@ -10,6 +10,7 @@ use statemachine::{Reason, TaskState, Time};
 use crate::client::Program;
 use crate::client::site_file::{MONITOR_MS, SERVERS, WRITER, program};
 use crate::invariants::{Violation, require};
+use crate::plan::Release;
 
 /// `REASON_CONTAINER_LAUNCH_FAILED`.
 const LAUNCH_FAILED: Reason = Reason(21);
@@ -21,7 +22,7 @@ pub struct Updates {
     opened: BTreeSet<String>,
     /// The releases of which the masters know that, by the time of their writing.
     answered: BTreeSet<(String, u64)>,
-    /// The release that ran last on the writer's data.
+    /// The release that wrote last to the writer's data.
     last_writer: Option<Program>,
     /// The servers before the current entry.
     before: BTreeMap<Path, Arc<Service>>,
@@ -35,7 +36,7 @@ impl Updates {
 
     /// Records a process whose task the masters still know.
     pub(super) fn started(&mut self, program: &Program) {
-        if program.workload == WRITER {
+        if program.workload == WRITER && !program.spares_data() {
             self.last_writer = Some(program.clone());
         }
     }
@@ -106,6 +107,12 @@ impl Updates {
                     || task.to_string(),
                 )
             }
+            Event::RolloutFinished { .. } if is_update && fails_alone(&before, &current) => {
+                let is_unknown = after.instances.values().all(|instance| instance.is_adopted);
+                require(is_unknown, "an update with server errors never succeeds", || {
+                    id.to_string()
+                })
+            }
             Event::RolloutFinished { .. } if is_update || is_first => {
                 let mut times = after.instances.values().filter_map(|instance| instance.ready_at);
                 let is_proven =
@@ -141,4 +148,10 @@ impl Updates {
             _ => return None,
         })
     }
+}
+
+/// Returns whether a release responds with server errors to a route that the masters know its predecessor to serve.
+fn fails_alone(service: &Service, program: &Program) -> bool {
+    program.release == Release::Erroring
+        && service.trial.as_ref().is_some_and(|trial| !trial.served.is_empty())
 }

@@ -7,8 +7,9 @@ use std::sync::Arc;
 use super::Step;
 use crate::event::Event;
 use crate::model::{
-    Deployment, EndCause, Failure, Outcome, Path, Phase, Recovery, Rollout, Service, Uuid,
+    Deployment, EndCause, Failure, Instance, Outcome, Path, Phase, Recovery, Rollout, Service, Uuid,
 };
+use crate::services::monitor::server_errors;
 use crate::services::{
     Hold, condition, monitor, reinstatement, reverse, status, successor, yielded,
 };
@@ -131,7 +132,7 @@ impl Step<'_> {
             .collect()
     }
 
-    /// Returns the event that names a task which never became ready, so that its output can be found, unless a task of
+    /// Returns the event that names a task which never became ready or has server errors, so that its output can be found, unless a task of
     /// this attempt has failed by itself.
     fn stalled_task(&self, service: &Service) -> Option<Event> {
         let (target, view) = (service.target()?, self.host.view());
@@ -141,11 +142,13 @@ impl Step<'_> {
         if has_failed {
             return None;
         }
+        let errors = |it: &Instance| server_errors(&self.scheduler.state, view, service, it);
         // An instance that has not started yet has no output.
         let instance = service
             .instances
             .values()
-            .filter(|it| it.ready_at.is_none() && !service.is_outdated(it, target))
+            .filter(|it| !service.is_outdated(it, target))
+            .filter(|it| it.ready_at.is_none() || errors(it).is_some())
             .min_by_key(|it| Reverse(condition(&self.scheduler.state, view.cluster, it)))?;
         let unhealthy = instance.tasks.iter().find(|it| it.health_failures() > 0);
         let task =
@@ -156,7 +159,10 @@ impl Step<'_> {
             version: instance.version,
             state: task.state,
             reason: None,
-            message: "Not healthy and ready before the deployment's deadline".into(),
+            message: errors(instance).map_or_else(
+                || "Not healthy and ready before the deployment's deadline".into(),
+                |(_, cause)| format!("Server errors: {cause}").into(),
+            ),
             at: view.now,
             cause: EndCause::Other.into(),
         });

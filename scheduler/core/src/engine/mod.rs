@@ -7,6 +7,7 @@ mod agenda;
 mod claims;
 mod contact;
 mod crowding;
+mod data_use;
 mod failed_deployments;
 mod failures;
 mod gangs;
@@ -15,6 +16,7 @@ mod health;
 mod holds;
 mod hooks;
 mod images;
+mod inquiries;
 mod jobs;
 mod large_tasks;
 mod launch;
@@ -39,6 +41,7 @@ mod releases;
 mod relocation;
 mod replicas;
 mod reservations;
+mod responses;
 mod search;
 mod sharing;
 mod shortlist;
@@ -54,7 +57,9 @@ mod unclaimed;
 mod unsurveyed;
 mod updates;
 mod vacancies;
+mod visitors;
 mod volumes;
+mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -111,6 +116,7 @@ pub struct Scheduler {
     preparations: preparation::Preparations,
     successors: successor_requests::Requests,
     move_preparations: preparation::MovePreparations,
+    watches: BTreeMap<Path, watch::Watch>,
     /// The services that wait for each prerequisite.
     followers: BTreeMap<Path, BTreeSet<Path>>,
     /// Whether a registered agent may have a mark from Mesos that is not applied yet.
@@ -131,6 +137,7 @@ impl Scheduler {
             preparations: BTreeMap::new(),
             successors: BTreeMap::new(),
             move_preparations: BTreeMap::new(),
+            watches: BTreeMap::new(),
             followers: BTreeMap::new(),
             state,
             options,

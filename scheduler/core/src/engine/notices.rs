@@ -14,7 +14,8 @@ impl Scheduler {
         session: Session,
         notice: Notice,
     ) {
-        if self.framework(cluster).is_none_or(|own| *own.wire_id != *notice.framework()) {
+        let own = self.framework(cluster);
+        if own.is_none_or(|own| notice.framework().is_some_and(|id| *own.wire_id != *id)) {
             return;
         }
         match notice {
@@ -27,6 +28,10 @@ impl Scheduler {
                 self.receive_verdict(agent, session, verdict);
             }
             Notice::DataUnclaimed { data, .. } => drop(self.agenda.unclaimed.insert(agent, data)),
+            Notice::Observed { task, observation, .. } => {
+                self.receive_observation(agent, &task, &observation);
+            }
+            Notice::Visited { visits } => self.receive_visits(visits),
         }
     }
 }

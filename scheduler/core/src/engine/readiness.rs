@@ -5,9 +5,10 @@ use statemachine::{Status, TaskId, Time};
 use super::Step;
 use crate::event::Event;
 use crate::model::{Instance, Path, Rollout, Service, Workload};
-use crate::services::monitor::{self, START_LIMIT_MS};
+use crate::services::monitor::{self, START_LIMIT_MS, server_errors, withholds_traffic};
 use crate::services::{
-    Condition, PortWait, condition, is_heir, is_in_contact, passes_checks, port_wait,
+    Condition, PortWait, condition, describe_closed, is_heir, is_in_contact, passes_checks,
+    port_wait,
 };
 
 /// The number of reported failures in a row from which an instance that has been ready no longer answers.
@@ -61,6 +62,7 @@ impl Step<'_> {
             && instance.stopping.is_none()
             && condition(state, view.cluster, instance) == Condition::Running
             && !self.awaits_digest(service, instance)
+            && !withholds_traffic(state, view, service, instance)
             && passes_checks(state, view, &service.version_of(instance).spec, instance);
         let (service, instance) = (service.id.clone(), instance.id);
         (is_ready && self.admit_images(task)).then(|| {
@@ -71,14 +73,12 @@ impl Step<'_> {
         })
     }
 
-    /// Makes the instances ready that have waited long enough for their ports. Returns when the next one has.
+    /// Makes the instances ready that have responded, or have waited long enough for their ports. Returns when the next one has.
     pub(super) fn review_ports(&mut self, id: &Path) -> Option<Time> {
         let service = self.scheduler.state.service(id)?.clone();
         let waiting = || {
-            service
-                .instances
-                .values()
-                .filter(|own| own.closed_ports.is_some() && own.ready_at.is_none())
+            let starting = service.instances.values().filter(|own| own.ready_at.is_none());
+            starting.filter(|own| own.closed_ports.is_some() || service.trial.is_some())
         };
         for task in waiting().filter_map(|instance| instance.tasks.first()) {
             self.record_ready(&task.id);
@@ -90,16 +90,6 @@ impl Step<'_> {
                 _ => None,
             });
         ends.min()
-    }
-
-    /// Records that an update has reached the data of a task's service, if this status shows that.
-    pub(super) fn record_data_access(&mut self, task: &TaskId, status: &Status) {
-        if let Some((service, instance)) = self.scheduler.state.instance_of(task)
-            && monitor::reaches_data(service, instance, status)
-        {
-            let event = Event::UpdateReachedData { service: service.id.clone() };
-            self.record(&event);
-        }
     }
 
     /// Fails the deployment of an instance whose unexpected end was just recorded, if it is monitored.
@@ -129,12 +119,15 @@ impl Step<'_> {
         let obstacle = |instance: &Instance| {
             if let Some(PortWait::Required(port, since)) = port_wait(state, view, service, instance)
             {
-                return Some((
-                    since,
-                    format!(
-                        "port {port} accepts no connections (if it is unused, do not publish or expose it)"
-                    ),
-                ));
+                let remedy = if target.spec.template.is_routed(port) {
+                    ""
+                } else {
+                    " (if it is unused, do not publish or expose it)"
+                };
+                return Some((since, describe_closed(&target.spec, port) + remedy));
+            }
+            if let Some(errors) = server_errors(state, view, service, instance) {
+                return Some(errors);
             }
             let limit = if instance.ready_at.is_some() { RELAPSE_FAILURES } else { 1 };
             let failing = instance

@@ -24,6 +24,7 @@ impl Step<'_> {
     }
 
     pub(super) fn supervise(&mut self, id: &Path) {
+        let inquiry_at = self.review_update(id);
         if self.follow_prerequisites(id) || self.attach_data(id) {
             return;
         }
@@ -31,6 +32,7 @@ impl Step<'_> {
         let review_at = self
             .review_replicas(id)
             .into_iter()
+            .chain(inquiry_at)
             .chain(self.review_contact(id))
             .chain(self.review_move(id))
             .chain(self.review_successors(id))

@@ -83,6 +83,7 @@ impl State {
                 self.deployment_mut(*deployment)?.pending.remove(service);
                 let service = self.service_mut(service)?;
                 (service.stable, service.has_newer_data) = (service.target, false);
+                service.trial = None;
                 service.rollout.as_mut()?.phase = Phase::Done;
             }
             Event::DeploymentEnded { deployment, outcome } => {
@@ -128,7 +129,13 @@ impl State {
                 super::ports::waive(self.service_mut(service)?, *instance)?;
             }
             Event::UpdateReachedData { service } => {
-                self.service_mut(service)?.has_newer_data = true;
+                let service = self.service_mut(service)?;
+                service.has_newer_data = true;
+                Arc::make_mut(service.trial.as_mut()?).data_users.clear();
+            }
+            Event::UpdateObserved { service, evidence } => {
+                let trial = self.service_mut(service)?.trial.get_or_insert_default();
+                Arc::make_mut(trial).add(at, evidence);
             }
             Event::InstanceReady { service, instance } => {
                 self.instance_mut(service, *instance)?.ready_at = Some(at);

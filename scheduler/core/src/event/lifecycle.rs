@@ -13,6 +13,10 @@ pub(super) fn start_rollout(service: &mut Service, at: Time) -> Option<()> {
     let rollout = service.rollout.as_mut()?;
     (rollout.phase, rollout.progress_at) = (Phase::Active, at);
     service.exits = None;
+    if let Some(mut trial) = service.trial.take() {
+        Arc::make_mut(&mut trial).restart(|task| service.instance_with(task).is_some());
+        service.trial = Some(trial);
+    }
     retarget(service);
     Some(())
 }

@@ -145,6 +145,8 @@ events! {
     PortsWaived { service: Path, instance: Uuid },
     /// A version that is not deployed completely has run on the data of a service.
     UpdateReachedData { service: Path },
+    /// An agent has observed how an update responds to requests, or what it does to the data.
+    UpdateObserved { service: Path, evidence: crate::model::Evidence },
     /// An instance is running, healthy and ready for the first time.
     InstanceReady { service: Path, instance: Uuid },
     /// The agent of an instance is out of contact or, with `None`, in contact again.
@@ -320,6 +322,7 @@ impl Event {
             | Self::PortsProbed { service, .. }
             | Self::PortsWaived { service, .. }
             | Self::UpdateReachedData { service }
+            | Self::UpdateObserved { service, .. }
             | Self::InstanceReady { service, .. }
             | Self::InstanceContactChanged { service, .. }
             | Self::UpdateFailureChanged { service, .. }

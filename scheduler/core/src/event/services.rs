@@ -135,6 +135,7 @@ fn new_service(id: &Path, current: Arc<Version>, deployment: Uuid) -> Service {
         dormant: None,
         ports: OrdMap::new(),
         has_newer_data: false,
+        trial: None,
         scaling: Scaling::default(),
     }
 }

@@ -37,6 +37,7 @@ mod state;
 mod takeover;
 mod task_slot;
 mod trail;
+mod trial;
 mod usage;
 mod volume_record;
 
@@ -81,5 +82,6 @@ pub use takeover::{Feature, ImportedAgents, Mark, Takeover};
 pub use task_slot::{Advance, TaskSlot};
 pub use task_slots::{Accounting, Usage};
 pub use trail::Trail;
+pub use trial::{Evidence, Responses, ServerErrors, Trial};
 pub use usage::UsageTotals;
 pub use volume_record::{Mismatch, VolumeOwner, VolumeRecord};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use statemachine::Time;
+use statemachine::{TaskId, Time};
 
 use super::service::{Instance, Service, Version};
 use super::spec::Spec;
@@ -46,6 +46,17 @@ impl Service {
     /// Returns the latest version that was deployed completely.
     pub fn stable_version(&self) -> Option<&Version> {
         self.versions.get(&self.stable?).map(AsRef::as_ref)
+    }
+
+    /// Returns the instance that has a task.
+    pub(crate) fn instance_with(&self, task: &TaskId) -> Option<&Arc<Instance>> {
+        self.instances.values().find(|instance| instance.tasks.iter().any(|own| own.id == *task))
+    }
+
+    /// Iterates over the tasks that may yet change its data, each with whether it was last seen to have changed nothing.
+    pub(crate) fn data_users(&self) -> impl Iterator<Item = (&TaskId, bool)> {
+        let users = self.trial.iter().flat_map(|trial| &trial.data_users);
+        users.map(|(task, is_unchanged)| (task, *is_unchanged))
     }
 
     /// Returns the stable version, if `version` has another definition or image.

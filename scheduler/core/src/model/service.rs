@@ -63,6 +63,8 @@ pub struct Service {
     /// Whether a version other than the stable one has run on its data since that one was deployed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_newer_data: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trial: Option<Arc<super::trial::Trial>>,
     #[serde(default, skip_serializing_if = "crate::template::is_default")]
     pub scaling: Scaling,
 }

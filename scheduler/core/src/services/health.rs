@@ -4,12 +4,16 @@ use std::sync::Arc;
 
 use statemachine::{Reason, TaskState};
 
+use super::monitor::doubt;
 use super::ports::describe_wait;
+use super::responses::Doubt;
 use crate::host::View;
 use crate::model::{Instance, Service, Spec, State};
 
 /// The limit for an adopted task with a health check that its service's definition lacks. It is the default of the APIs.
 const ADOPTED_FAILURES_MAX: u32 = 3;
+/// Until this long after a launch, the wait for the first response is not worth a message.
+const SLOW_RESPONSE_MS: u64 = 5000;
 
 /// Returns whether a running instance may receive traffic. An adopted instance may have other checks than `spec`.
 pub(crate) fn passes_checks(
@@ -42,7 +46,7 @@ pub(crate) fn passes_checks(
 }
 
 /// Returns the latest failure of a health check of the deployed version, even if a grace period keeps it from counting,
-/// or else the port that it waits for.
+/// or else the port or the response that it waits for.
 pub(super) fn failing_probe(state: &State, view: View<'_>, service: &Service) -> Option<Arc<str>> {
     let target = service.target()?;
     let current = || {
@@ -62,7 +66,17 @@ pub(super) fn failing_probe(state: &State, view: View<'_>, service: &Service) ->
         })
     });
     failure.or_else(|| {
-        current().find_map(|instance| describe_wait(state, view, service, instance)).map(Arc::from)
+        let describe = |instance: &Arc<Instance>| {
+            describe_wait(state, view, service, instance).or_else(|| {
+                let found = doubt(state, view, service, instance)?;
+                let is_due = matches!(found, Doubt::Errors(_))
+                    || view.now.since_ms(instance.launched_at) >= SLOW_RESPONSE_MS
+                        && instance.closed_ports.is_none()
+                        && passes_checks(state, view, &target.spec, instance);
+                is_due.then(|| found.describe())
+            })
+        };
+        current().find_map(describe).map(Arc::from)
     })
 }
 

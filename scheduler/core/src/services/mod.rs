@@ -2,6 +2,7 @@
 
 mod adopt;
 pub mod autoscale;
+pub(crate) mod baseline;
 mod capacity;
 mod change;
 mod command;
@@ -30,6 +31,7 @@ pub mod pushed;
 mod reinstatement;
 mod releases;
 pub(crate) mod replicas;
+pub(crate) mod responses;
 mod routes;
 pub mod secrets;
 mod sidecars;
@@ -63,7 +65,7 @@ pub use old_files::reclaimable_files;
 pub use outdated::backup_hold;
 pub use plan::Hold;
 pub(crate) use plan::{Plan, plan};
-pub(crate) use ports::{PortWait, port_wait};
+pub(crate) use ports::{PortWait, describe_closed, port_wait};
 pub use preparation::prepared_on;
 pub(crate) use preparation::{prepared_task, replaced_by, successor};
 pub(crate) use prerequisites::{awaited, awaits_first_start, is_gated};

@@ -1,11 +1,13 @@
-//! Decides when the crash of a new instance fails its deployment, and what the service runs afterwards.
+//! Decides when the crash or the server errors of a new instance fail its deployment, and what the service runs afterwards.
 
 use std::sync::Arc;
 
-use statemachine::{Status, TaskState};
+use statemachine::{Status, TaskState, Time};
 
-use super::handover::is_heir;
+use super::handover::{is_heir, shares_data};
 use super::replicas::LAUNCH_FAILED;
+use super::responses::{Doubt, is_observable, new_requests};
+use super::sidecars::has_sidecars;
 use super::survey::is_replaced_in_place;
 use crate::event::Event;
 use crate::host::View;
@@ -87,6 +89,69 @@ pub(crate) fn is_fatal(
         && (is_overdue || is_server && !may_await_sibling(state, service, instance))
 }
 
+/// Returns whether a deployment compares the responses of a service with those of its previous version.
+pub(crate) fn is_compared(state: &State, service: &Service) -> bool {
+    let version = &service.current;
+    service.rollout.is_some()
+        && !service.is_removed
+        && !version.runs_nothing()
+        && !version.spec.template.routes.is_empty()
+        && window_ms(&version.spec).is_some_and(|window_ms| window_ms > 0)
+        && (service.updated_by(version).is_some() || is_heir(state, service))
+        // A sidecar may be what responds, and may wait for the instance.
+        && !has_sidecars(state, &service.id)
+}
+
+/// Returns why an instance does not count as healthy, whatever its checks say.
+pub(crate) fn doubt<'a>(
+    state: &State,
+    view: View<'_>,
+    service: &'a Service,
+    instance: &Instance,
+) -> Option<Doubt<'a>> {
+    let (trial, task) = (service.trial.as_ref()?, &instance.tasks.first()?.id);
+    if crate::planted("ServerErrorsIgnored") {
+        return None;
+    } else if service.is_outdated(instance, &service.current) {
+        // The instance of a superseded update is no longer probed, and is about to stop.
+        return service.rollout.and(trial.errors_of(task)).map(Doubt::Errors);
+    } else if service.rollout.is_none() {
+        return service.recovery().and(trial.errors_of(task)).map(Doubt::Errors);
+    } else if !is_compared(state, service) || !is_observable(view, service, instance) {
+        return None;
+    }
+    let requests = new_requests(service, instance);
+    let is_requested = |route: &&String| requests.iter().any(|request| request.route == **route);
+    let awaited = || {
+        let mut routes = trial.served.iter().filter(is_requested);
+        routes.find(|route| trial.response_of(task, route).is_none())
+    };
+    // The errors of a route that is no longer requested would never end.
+    let errors = trial.errors_among(task, |route| is_requested(&route));
+    errors.map(Doubt::Errors).or_else(|| awaited().map(|route| Doubt::Awaited(route)))
+}
+
+/// Returns whether an instance must not become ready. A failed version that stays serves what it can.
+pub(crate) fn withholds_traffic(
+    state: &State,
+    view: View<'_>,
+    service: &Service,
+    instance: &Instance,
+) -> bool {
+    service.recovery() != Some(Recovery::Keep) && doubt(state, view, service, instance).is_some()
+}
+
+/// Returns since when an instance has had errors that the previous version does not have, and their description.
+pub(crate) fn server_errors(
+    state: &State,
+    view: View<'_>,
+    service: &Service,
+    instance: &Instance,
+) -> Option<(Time, String)> {
+    let found @ Doubt::Errors(errors) = doubt(state, view, service, instance)? else { return None };
+    Some((errors.since, found.describe()))
+}
+
 /// Returns whether another service of the group may not have been up when an instance started.
 fn may_await_sibling(state: &State, service: &Service, instance: &Instance) -> bool {
     let may_be_starting = |other: &&Arc<Service>| {
@@ -159,7 +224,7 @@ fn takes_over_data(service: &Service, version: &Version) -> bool {
         && (is_replaced_in_place(service, version) || version.spec.update.maximum_surge_ppm == 0)
 }
 
-/// Returns whether a status update is the first sign that a new version has run on the service's data.
+/// Returns whether a status update shows that a new version has run on the service's data, which none is known to have changed.
 pub(crate) fn reaches_data(service: &Service, instance: &Instance, status: &Status) -> bool {
     let version = service.version_of(instance);
     // A hook can fail the launch of a program that has started.
@@ -168,6 +233,26 @@ pub(crate) fn reaches_data(service: &Service, instance: &Instance, status: &Stat
             || version.spec.template.containers.iter().any(|own| !own.post_start.is_empty()))
         && takes_over_data(service, version)
         && window_ms(&version.spec).is_some()
+}
+
+/// Returns whether another service that writes to the same data, such as a migration step, was defined since the stable
+/// version. What it has changed is older than the start of a new instance, so that instance's agent cannot see it.
+pub(crate) fn has_new_cowriter(state: &State, service: &Service) -> bool {
+    let mut others = service.id.parent().into_iter().flat_map(|id| state.all_project_services(&id));
+    others.any(|other| {
+        other.id != service.id
+            && service.stable.is_none_or(|stable| other.current.at > stable)
+            && shares_data(&service.current.spec, &other.current.spec)
+    })
+}
+
+/// Returns the only instance that runs a new version on the data, if it has never served and was last seen to have changed
+/// nothing. Its exit confirms that before the stable version starts.
+fn idle_data_user(service: &Service) -> Option<&Instance> {
+    let mut users = service.data_users();
+    let (task, is_unchanged) = users.next()?;
+    let instance = service.instance_with(task)?;
+    (is_unchanged && users.next().is_none() && instance.ready_at.is_none()).then_some(&**instance)
 }
 
 /// Chooses what a service runs if its update fails now.
@@ -186,11 +271,15 @@ pub(crate) fn recovery(service: &Service) -> Option<Recovery> {
         return None;
     }
     // A launch that is on its way can still start.
+    let idle = idle_data_user(service);
     let may_write = |instance: &Instance| {
-        !instance.is_stopped() && takes_over_data(service, service.version_of(instance))
+        !instance.is_stopped()
+            && takes_over_data(service, service.version_of(instance))
+            && idle.is_none_or(|idle| idle.id != instance.id)
     };
-    let may_have_written =
-        service.has_newer_data || service.instances.values().any(|instance| may_write(instance));
+    let may_have_written = service.has_newer_data
+        || idle.is_none() && service.data_users().next().is_some()
+        || service.instances.values().any(|instance| may_write(instance));
     if may_have_written && !crate::planted("OldVersionGetsNewData") {
         return is_update.then_some(Recovery::Keep);
     }

@@ -1,14 +1,16 @@
 //! Decides whether an instance must open a port before it is ready.
 //!
-//! A file can publish a port that its program never opens, so only the service's history makes a port necessary.
+//! A new definition must open its routed ports. A file can publish a port that its program never opens, so only the
+//! service's history makes any other port necessary.
 
 use statemachine::Time;
 
 use super::handover::inherited_ports;
+use super::health::passes_checks;
 use super::monitor::START_LIMIT_MS;
 use super::sidecars::has_sidecars;
 use crate::host::View;
-use crate::model::{ClosedPorts, Instance, Service, State, Version};
+use crate::model::{ClosedPorts, Instance, Service, Spec, State, Version};
 
 /// How long an instance may take to open its first port, if nothing shows that it ever will.
 const FIRST_PORT_MS: u64 = 20_000;
@@ -46,6 +48,14 @@ pub(crate) fn port_wait<'a>(
     let version = service.version_of(instance);
     let (spec, stable) = (&version.spec, service.updated_by(version));
     let required = |port: &'a String| PortWait::Required(port, *since);
+    // A deployed definition restarts as it ran, and a health check decides how long a program may take to start.
+    if (service.stable.is_none() || stable.is_some())
+        && let Some(port) = ports.iter().find(|port| spec.template.is_routed(port))
+        && passes_checks(state, view, spec, instance)
+    {
+        let healthy = instance.tasks.iter().filter_map(|task| task.health.as_ref()?.first_success);
+        return Some(PortWait::Required(port, healthy.fold(*since, Time::max)));
+    }
     let is_silent = ports.len() >= spec.template.probed_ports().len();
     let mut inherited = inherited_ports(state, service, spec);
     inherited.retain(|port| port.has_answered || is_silent && !spec.template.has_own_checks());
@@ -133,5 +143,15 @@ pub(super) fn describe_wait(
         PortWait::Required(port, _) => port,
         PortWait::Until(_) => closed.ports.first()?,
     };
-    Some(format!("port {port} accepts no connections"))
+    Some(describe_closed(&service.version_of(instance).spec, port))
+}
+
+/// Describes a closed port, with the usual causes if a route leads to it.
+pub(crate) fn describe_closed(spec: &Spec, port: &str) -> String {
+    let remedy = if spec.template.is_routed(port) {
+        " (check the port of the route, and that the program listens on 0.0.0.0 rather than 127.0.0.1)"
+    } else {
+        ""
+    };
+    format!("port {port} accepts no connections{remedy}")
 }

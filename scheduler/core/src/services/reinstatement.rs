@@ -32,6 +32,7 @@ impl Changed<'_> {
     fn has_newer_data(&self) -> bool {
         let Self { action, service } = *self;
         recovery(service) == Some(Recovery::Keep)
+            || service.data_users().next().is_some()
             || self.is_done()
                 && action.kind == ActionKind::Restart
                 && (writes_data(&service.current.spec.template) || service.has_anonymous_data())

@@ -4,7 +4,7 @@ use statemachine::{TaskState, Time};
 
 use super::exits::is_rolling_back;
 use super::health::exceeds_health_failures;
-use super::monitor::probation_ms;
+use super::monitor::{doubt, probation_ms};
 use super::versions::replaces_outdated;
 use crate::host::View;
 use crate::model::{Instance, Scale, Service, State, StopCause, Version};
@@ -210,6 +210,7 @@ pub(super) fn survey<'a>(
             probation_ms(state, service, instance).max(if is_outdated { 0 } else { delay_ms });
         let is_healthy = is_serving
             && !is_unconfirmed
+            && doubt(state, view, service, instance).is_none()
             && instance
                 .ready_at
                 .is_some_and(|at| at > timer.now || timer.reached(at.after_ms(delay_ms)));

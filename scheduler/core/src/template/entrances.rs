@@ -31,6 +31,11 @@ impl Template {
         })
     }
 
+    /// Returns whether a route leads to this [`Entrance::port`].
+    pub(crate) fn is_routed(&self, port: &str) -> bool {
+        self.routes.iter().filter_map(|route| self.entrance(route)).any(|own| own.port == port)
+    }
+
     /// Iterates over the routes, and then over the published TCP ports.
     pub fn entrances(&self) -> impl Iterator<Item = Entrance> {
         let published = self.network.cluster().into_iter().flat_map(|settings| &settings.published);

@@ -118,6 +118,10 @@ impl Wire for PlainWire {
         rmp_serde::from_slice(&status.payload).ok()
     }
 
+    fn is_data_unchanged(&self, status: &Status) -> bool {
+        *status.payload == *b"unchanged"
+    }
+
     fn kill_policy(&self, seconds: u32) -> Bytes {
         seconds.to_string().into()
     }

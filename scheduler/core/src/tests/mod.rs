@@ -30,6 +30,7 @@ mod reasons;
 mod record_jobs;
 mod releases;
 mod replicas;
+mod responses;
 mod restore;
 mod restore_confirmation;
 mod retries;

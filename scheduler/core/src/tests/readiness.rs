@@ -10,7 +10,7 @@ use crate::model::{Metric, Outcome, PortStates, Scale, ScaleStep, Service, Spec,
 use crate::services::{Autoscaling, Change, Command, Reply};
 use crate::template::{
     Amount, Autoscale, ClusterNetwork, Container, Milestone, Mount, MountSource, Network, Port,
-    Prerequisite, Restart, Route, Seconds, Template,
+    Prerequisite, PublishedPort, Restart, Route, Seconds, Template,
 };
 use crate::testing::{Harness, definition, path, spec};
 
@@ -48,7 +48,7 @@ pub(super) fn stopping_first(fingerprint: u64, has_data: bool) -> Spec {
     server
 }
 
-fn web(harness: &Harness) -> &Service {
+pub(super) fn web(harness: &Harness) -> &Service {
     &harness.state().services[&path("web")]
 }
 
@@ -82,7 +82,7 @@ fn serving(spec: Spec, open: &[u16]) -> Harness {
     harness
 }
 
-fn end(harness: &Harness, deployment: Uuid) -> String {
+pub(super) fn end(harness: &Harness, deployment: Uuid) -> String {
     match &harness.state().deployment(deployment).expect("retained").outcome {
         None => "running".into(),
         Some((_, Outcome::Failed { cause, .. })) => cause.to_string(),
@@ -118,8 +118,49 @@ pub(super) fn fail_newest(harness: &mut Harness, id: &str, reason: Option<Reason
     harness.call(update);
 }
 
+/// Like [`server`], with published ports instead of routes.
+fn publishing(fingerprint: u64, ports: &[u16]) -> Spec {
+    let publish = |(target, port): (&u16, u16)| PublishedPort {
+        target: *target,
+        port,
+        ..PublishedPort::default()
+    };
+    let published = ports.iter().zip(8000..).map(publish).collect();
+    let mut server = server(fingerprint, &[]);
+    Arc::make_mut(&mut server.template).network =
+        Network::Cluster(ClusterNetwork { published, ..ClusterNetwork::default() });
+    server
+}
+
 #[test]
-fn a_closed_port_fails_an_update_only_if_the_history_requires_it() {
+fn a_new_definition_must_open_its_routed_ports() {
+    for is_update in [false, true] {
+        let mut harness =
+            if is_update { serving(server(1, &[80]), &[80]) } else { Harness::new(&[AGENT]) };
+        let deployment = harness.deploy("web", server(2, &[80, 81]), Scale::Count(1));
+        run(&mut harness, 110, &[80]);
+        assert_eq!(end(&harness, deployment), "running");
+        run(&mut harness, 15, &[80]);
+        let cause = end(&harness, deployment);
+        assert!(cause.contains("port 81 accepts no") && cause.contains("0.0.0.0"), "{cause}");
+        assert_eq!(harness.serving("web"), usize::from(is_update));
+    }
+}
+
+#[test]
+fn a_deployed_definition_restarts_without_a_routed_port_that_it_never_opened() {
+    let mut harness = serving(server(1, &[80, 81]), &[80, 81]);
+    harness.restart_with(|state| {
+        let service = Arc::make_mut(state.services.get_mut(&path("web")).expect("defined"));
+        service.ports.entry(1).or_default().insert("81".into(), false);
+    });
+    fail_newest(&mut harness, "web", None);
+    run(&mut harness, 10, &[80]);
+    assert_eq!(harness.serving("web"), 1);
+}
+
+#[test]
+fn a_closed_published_port_fails_an_update_only_if_the_history_requires_it() {
     // The declared and the open ports of both versions, and the port that fails the update or earns a warning.
     type Case = ([&'static [u16]; 4], Result<&'static str, u16>);
     let cases: [Case; 8] = [
@@ -133,8 +174,8 @@ fn a_closed_port_fails_an_update_only_if_the_history_requires_it() {
         ([&[80, 22], &[80, 22], &[81, 22], &[22]], Err(81)),
     ];
     for (case @ [old, old_open, new, new_open], expected) in cases {
-        let mut harness = serving(server(1, old), old_open);
-        let update = harness.deploy("web", server(2, new), Scale::Count(1));
+        let mut harness = serving(publishing(1, old), old_open);
+        let update = harness.deploy("web", publishing(2, new), Scale::Count(1));
         run(&mut harness, 2, new_open);
         harness.restart_scheduler();
         run(&mut harness, 15, new_open);

@@ -153,6 +153,19 @@ impl FileSystem {
         })
     }
 
+    /// Returns the host paths of all writable mounts, whoever chose them, each with its mount point.
+    pub fn writable_mounts(&self) -> impl Iterator<Item = (&Path, &Path)> {
+        self.mounts.iter().filter(|mount| !mount.is_read_only).filter_map(|mount| {
+            match &mount.source {
+                Source::Path(path)
+                | Source::Alone(path)
+                | Source::Covered(path)
+                | Source::Shared(path) => Some((path.as_path(), mount.target.as_path())),
+                Source::Image(_) | Source::Memory(_) | Source::HostMemory => None,
+            }
+        })
+    }
+
     /// Returns whether a directory contains a hidden one.
     pub fn hides_in(&self, path: &Path) -> bool {
         self.hidden.iter().any(|hidden| hidden.starts_with(path))
