@@ -133,6 +133,7 @@ fn a_rejected_release_stores_neither_its_secret_nor_its_isolation() {
     }
     let mut isolated = with_secret(3);
     isolated["isolated"] = true.into();
+    assert_eq!(texts(&client.plan(UP, isolated.clone())), ["/a is isolated from other projects"]);
     assert_eq!(client.send_with(UP, &isolated, "good").1["isNew"], false);
     assert_eq!(client.get("projects/a")["isolated"], true);
 }

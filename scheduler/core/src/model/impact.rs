@@ -23,6 +23,8 @@ pub enum Impact {
         value: Value,
         restarts: Vec<Path>,
     },
+    /// The project is closed to the others of its namespace, or opened.
+    Isolation(Path, bool),
     /// The project's volumes are backed up before anything changes.
     Snapshot,
     /// All services of the project stop while its volumes are restored.
@@ -90,6 +92,7 @@ impl Impact {
             Self::Secret { value, .. } => *value != Value::First,
             Self::Snapshot | Self::StepAwaited(_) | Self::ReleaseSuperseded(_) => false,
             Self::JobRemoved(_)
+            | Self::Isolation(..)
             | Self::RunCancelled { .. }
             | Self::ProjectOffline(_)
             | Self::DataReplaced(_)
@@ -117,6 +120,12 @@ impl fmt::Display for Impact {
                 let ids: Vec<&str> = restarts.iter().map(Path::as_str).collect();
                 let clause = if ids.is_empty() { "" } else { ", which restarts " };
                 write!(f, "secret {name} {change}{clause}{}", ids.join(", "))
+            }
+            Self::Isolation(project, true) => {
+                write!(f, "{project} is isolated from other projects")
+            }
+            Self::Isolation(project, false) => {
+                write!(f, "{project} is isolated only if its namespace is")
             }
             Self::Snapshot => f.write_str("a snapshot of the volumes is taken first"),
             Self::ProjectOffline(project) => {

@@ -29,6 +29,12 @@ pub fn impacts(
     }
     let mut own = services::impacts(state, &after, events);
     let mut impacts = displaced(state, proposal, events);
+    let [was_isolated, is_isolated] = [state, &after].map(|own| {
+        own.platform.projects.projects.get(project.as_str()).is_some_and(|it| it.is_isolated)
+    });
+    impacts.extend(
+        (was_isolated != is_isolated).then(|| Impact::Isolation(project.clone(), is_isolated)),
+    );
     impacts.extend(request.takes_snapshot.then_some(Impact::Snapshot));
     if let Some(data) = &request.data {
         impacts.push(Impact::ProjectOffline(project.clone()));

@@ -25,17 +25,6 @@ pub(super) struct ScopeFlags {
     stop_timeout: Option<u32>,
 }
 
-/// How a command changes the isolation of its project.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Isolation {
-    /// It is a dry run.
-    Planned,
-    /// The request for its release has the setting.
-    Released,
-    /// It sends a request before the release, so that no new instance starts outside the isolation.
-    Separate,
-}
-
 impl ScopeFlags {
     /// Returns the absolute patterns of `--delete-missing`.
     pub(super) fn deletions(&self, directory: &str) -> anyhow::Result<Vec<PathBuf>> {
@@ -45,16 +34,20 @@ impl ScopeFlags {
             .collect()
     }
 
-    /// Reports a change of the project's isolation, and makes a separate one.
+    /// Warns of the flags that have no effect.
+    pub(super) fn warn(&self) {
+        if self.stop_timeout.is_some() {
+            say("warning: --timeout is ignored; replaced instances get their `stop_grace_period`");
+        }
+    }
+
+    /// Changes the project's isolation without a release. It is called before one, so that no new instance starts outside it.
     pub(super) async fn apply(
         &self,
         leader: &Leader,
         names: &Names,
-        how: Isolation,
+        is_dry_run: bool,
     ) -> anyhow::Result<()> {
-        if self.stop_timeout.is_some() {
-            say("warning: --timeout is ignored; replaced instances get their `stop_grace_period`");
-        }
         let Some(is_isolated) = self.isolate else { return Ok(()) };
         let group = names.group();
         if leader
@@ -66,7 +59,7 @@ impl ScopeFlags {
         {
             return Ok(());
         }
-        if how == Isolation::Separate {
+        if !is_dry_run {
             let change = ChangeProject { isolated: self.isolate, ..ChangeProject::default() };
             leader
                 .call(routes::CHANGE_PROJECT.at(&group).with(&change))
@@ -78,10 +71,7 @@ impl ScopeFlags {
         } else {
             "isolated only if its namespace is"
         };
-        say(&format!(
-            "{group} {} {state}",
-            if how == Isolation::Planned { "would be" } else { "is" }
-        ));
+        say(&format!("{group} {} {state}", if is_dry_run { "would be" } else { "is" }));
         Ok(())
     }
 }

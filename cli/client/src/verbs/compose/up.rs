@@ -14,7 +14,6 @@ use super::inspect::Logs;
 use super::leftovers::{warn_of_skipped_edits, warn_of_unused_data};
 use super::project::{Deployed, ProjectFlags};
 use super::recreate::RecreateFlags;
-use super::scope::Isolation;
 use super::stack::{Stack, print_warnings};
 use super::submission::Submission;
 use super::waits::{await_removal, wait_until_healthy, warn_of_missing_instances};
@@ -130,6 +129,7 @@ impl Up {
         flags: &ProjectFlags,
     ) -> anyhow::Result<ExitCode> {
         let project = flags.load(&self.services)?;
+        self.scope.warn();
         let deletions = self.scope.deletions(&project.directory)?;
         let target = Target {
             namespace: flags.namespace.clone(),
@@ -166,7 +166,9 @@ impl Up {
         };
         let (group, services) = (deployed.names.group(), stack.services());
         if self.dry_run {
-            self.scope.apply(leader, &deployed.names, Isolation::Planned).await?;
+            if !is_atomic {
+                self.scope.apply(leader, &deployed.names, true).await?;
+            }
             releases::print_plan(&plan)?;
             return Ok(ExitCode::SUCCESS);
         }
@@ -223,10 +225,9 @@ impl Up {
         }
         if submission.is_atomic {
             stack.upload(leader).await?;
-            self.scope.apply(leader, names, Isolation::Released).await?;
         } else {
             stack.store(leader).await?;
-            self.scope.apply(leader, names, Isolation::Separate).await?;
+            self.scope.apply(leader, names, false).await?;
         }
         homes::record(leader, names, &submission.request.remove).await
     }
