@@ -53,7 +53,7 @@ impl Host {
         volume.filter(|it| self.directories.is_desired(it)).ok_or_else(|| {
             io::Error::new(
                 io::ErrorKind::WouldBlock,
-                format!("the agent has no volume {}", wanted.id),
+                format!("waiting for the agent to create the volume {}", wanted.id),
             )
         })
     }

@@ -6,6 +6,8 @@ use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use http::{HeaderValue, Method, Response, StatusCode};
+use protocol::access::Action;
+use routes::types::StartDrain;
 use scheduler_api::{Api, Context, Error, Request, Upload};
 
 use super::{compose, marathon, webhook_urls};
@@ -14,8 +16,10 @@ use crate::frontends::http::{caller, change, leader, route};
 use crate::frontends::ui::proxy;
 use crate::quorum::leadership::LeaderStatus;
 use crate::service::builtin::{self, Changed, PendingChange, Snapshot};
+use crate::service::image_retention::Obstacle;
 use crate::service::ingress::overview::failing_requests;
 use crate::service::master::Master;
+use crate::service::operator::agents::preserve_images;
 use crate::service::secrets;
 
 const TEXT: &str = "text/plain; charset=utf-8";
@@ -122,19 +126,14 @@ async fn serve(
         return Ok(respond(result.unwrap_or_else(Into::into)));
     }
     if parts.method == Method::GET || parts.method == Method::HEAD {
-        leader::confirm(master).await?;
-        let read = move |master: &Master, snapshot: &Snapshot| {
-            let (failing, context) =
-                (failing_requests(master), snapshot.context(master, &permissions));
-            scheduler_api::read(
-                Context { failing_requests: Some(&failing), ..context },
-                api,
-                request,
-            )
-        };
-        return builtin::read(master, read).await.map(respond).ok_or_else(no_leader);
+        return read(master, (api, request), permissions).await;
     }
     let (resolved_api, mut resolved) = api.resolve(request.clone());
+    if resolved_api == Api::Workloads
+        && let Err(error) = keep_images(master, &permissions, &resolved, &body).await
+    {
+        return Ok(respond(error.into()));
+    }
     let upload = Upload::of(&resolved).filter(|_| resolved_api == Api::Workloads);
     let pending = if let Some(upload) = upload {
         match secrets::attachment((master, term), &permissions, (upload, &resolved), body).await {
@@ -174,6 +173,26 @@ async fn serve(
     }
 }
 
+/// Serves a GET, with what only the leader knows.
+async fn read(
+    master: &Arc<Master>,
+    (api, request): (Api, Request),
+    permissions: crate::auth::Permissions,
+) -> Result<Response<Body>, ApiError> {
+    leader::confirm(master).await?;
+    let render = move |master: &Master, snapshot: &Snapshot| {
+        let (failing, context) = (failing_requests(master), snapshot.context(master, &permissions));
+        let is_operation = matches!(request.segments().first(), Some(&("operations" | "drains")));
+        let progress = is_operation.then(|| master.feed.assignments.borrow().progress.clone());
+        scheduler_api::read(
+            Context { failing_requests: Some(&failing), progress: progress.as_ref(), ..context },
+            api,
+            request,
+        )
+    };
+    builtin::read(master, render).await.map(respond).ok_or_else(no_leader)
+}
+
 pub(super) fn respond(response: scheduler_api::Response) -> Response<Body> {
     let scheduler_api::Response { status, headers, is_json, body } = response;
     let mut response = match (is_json, body.is_empty()) {
@@ -189,6 +208,31 @@ pub(super) fn respond(response: scheduler_api::Response) -> Response<Body> {
         }
     }
     response
+}
+
+/// Before a drain that removes its agent, waits until other agents have the pushed images. Only the leader knows their copies.
+async fn keep_images(
+    master: &Master,
+    permissions: &crate::auth::Permissions,
+    request: &Request,
+    body: &Bytes,
+) -> Result<(), Error> {
+    let ("POST", ["drains", agent]) = (request.method.as_str(), &request.segments()[..]) else {
+        return Ok(());
+    };
+    // The route's handler reports an invalid or unauthorized request.
+    let removes = serde_json::from_slice::<StartDrain>(body).is_ok_and(|drain| drain.mark_gone)
+        && [Action::DrainAgents, Action::MarkAgentsGone]
+            .into_iter()
+            .all(|it| permissions.check(it, None).is_ok())
+        && !request.flag("dryRun", false)?;
+    let Some(agent) = master.committed.state().find_agent(agent).filter(|_| removes) else {
+        return Ok(());
+    };
+    preserve_images(master, agent, false).await.map_err(|obstacle| match obstacle {
+        Obstacle::Lasting(cause) => Error::Conflict(cause),
+        Obstacle::Copying(cause) => Error::Unavailable(cause),
+    })
 }
 
 /// Attaches the fields of a JSON body that the journal must not have in plaintext, and returns the body to admit.

@@ -103,7 +103,14 @@ impl Snapshot {
         permissions: &'a Permissions,
     ) -> Context<'a> {
         let (state, options) = (&self.machines.scheduler, &master.builtin.options);
-        Context { state, view: self.view(), permissions, options, failing_requests: None }
+        Context {
+            state,
+            view: self.view(),
+            permissions,
+            options,
+            failing_requests: None,
+            progress: None,
+        }
     }
 
     pub(crate) fn view(&self) -> View<'_> {

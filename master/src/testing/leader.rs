@@ -208,6 +208,7 @@ impl LeaderLoop {
             permissions: &Rights::ALL,
             options,
             failing_requests: None,
+            progress: None,
         };
         handle(context)
     }

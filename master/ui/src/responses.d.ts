@@ -192,7 +192,7 @@ export type DeploymentState = "running" | "succeeded" | "failed" | "cancelled" |
 export type Deployments = { deployments: Array<Deployment>; };
 export type DeviceFlow = { deviceCode: string; expiresSeconds: number; intervalSeconds: number; url: string; userCode: string; };
 export type Disk = "root" | "path" | "mount";
-export type Drain = { workloads: Array<DrainedWorkload>; };
+export type Drain = { operation: string | null; waits: Array<OperationWait>; workloads: Array<DrainedWorkload>; };
 export type DrainedWorkload = {
   count: number;
   name: string;
@@ -598,6 +598,25 @@ export type Nodes = {
   nodes: Array<NodeInfo>;
 };
 export type ObservedHost = { agentId: string; name: string; record: HostRecord | null; };
+export type Operation = {
+  author: string | null;
+  cause: string | null;
+  done: Array<string>;
+  endedAt: string | null;
+  id: string;
+  kind: string;
+  plan: OperationPlan | null;
+  reason: string | null;
+  requestedAt: string;
+  stage: string | null;
+  state: OperationState;
+  target: string;
+  waits: Array<OperationWait>;
+};
+export type OperationPlan = { digest: string; effects: Array<PlannedEffect>; };
+export type OperationState = "running" | "succeeded" | "failed" | "cancelled" | "superseded" | "unknown";
+export type OperationWait = { code: string; text: string; };
+export type Operations = { operations: Array<Operation>; };
 export type Overlap = "skip" | "queue" | "replace" | "allow";
 export type Pace = { batch: number; minimumReady: Seconds; stopsFirst: boolean; };
 export type Parameter = { key: string; value: string; };
@@ -988,6 +1007,7 @@ export type SsoSettings = {
   usernameClaim: string | null;
 };
 export type Started = { deploymentId: string; version: string; };
+export type StartedOperation = { operation: string; };
 export type StartedRelease = { deploymentId?: string | null; isNew: boolean; release: number | null; version?: string | null; };
 export type StartedRun = { run: number; unsatisfiable?: string | null; };
 export type StartedTransfers = { atMs: number; skipped: Array<string>; transfers: Array<VolumeTransfer>; };

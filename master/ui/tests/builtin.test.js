@@ -169,3 +169,24 @@ test("a secret is created, changed and removed, and its value is never shown", a
   await change("Remove");
   await see("No secrets.");
 });
+
+test("a drain shows its rejection, its plan and its wait, and is cancelled", async () => {
+  await page.goto(`${origin}/#/services`);
+  await follow("Create");
+  await review({ id: "/prod/last", command: "exec sleep 300" });
+  await confirm();
+  await see("1 of 1 serving");
+  await page.goto(`${origin}/#/agents`);
+  await follow("node-1");
+  await button("Drain").click();
+  await see("/prod/last cannot run on another host", "dialog");
+  assert.ok(await button("Confirm").isDisabled());
+  await page.locator("dialog [name=grace]").fill("600");
+  await see("/prod/last goes offline", "dialog");
+  await checkLayout("drain");
+  await confirm();
+  await see("/prod/last: waits for the replacements");
+  await change("Cancel drain");
+  await see("Active", ".heading");
+  assert.equal((await (await cluster.fetch("/api/workloads/services/prod/last")).json()).serving, 1);
+});

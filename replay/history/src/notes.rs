@@ -2,6 +2,7 @@
 
 use event_log::workloads::path_of;
 use platform_state::{Event as Platform, audit, backups, failover, namespaces};
+use scheduler_core::model::operations::Target;
 use scheduler_core::model::{EndCause, Outcome, RunCause, StopCause, Verdict, Workload};
 use scheduler_core::template::COPY_OF_LABEL;
 use scheduler_core::{Event as Scheduled, Record};
@@ -13,7 +14,9 @@ const ROUTINE: [&str; 4] = ["StartJob", "SubmitJob", "RepeatRun", "StoreFile"];
 /// The platform's events that report a failure, with the fact `cause`.
 const PLATFORM_FAILURES: [&str; 2] = ["BackupFailed", "CertificateOrderFailed"];
 /// Events that only accompany the one that a client requested.
-const INCIDENTAL: [&str; 6] = [
+const INCIDENTAL: [&str; 8] = [
+    "OperationStarted",
+    "OperationAdvanced",
     "RequestCompleted",
     "ReasonGiven",
     "TokensPruned",
@@ -70,6 +73,16 @@ impl From<&Workload> for Object {
             Workload::Service(id) => id.to_string(),
             Workload::Job(name) => name.to_string(),
         })
+    }
+}
+
+impl From<&Target> for Object {
+    fn from(target: &Target) -> Self {
+        match target {
+            Target::Cluster => Self::Cluster,
+            Target::Agent { id, .. } => Self::Host(*id),
+            Target::Path(path) => Self::Workload(path.to_string()),
+        }
     }
 }
 
@@ -266,6 +279,10 @@ fn of_scheduler(event: &Scheduled) -> Vec<(Object, Category)> {
 pub(crate) fn object_of(event: &Scheduled) -> Object {
     match event {
         Scheduled::AgentHealthChanged { agent, .. } => Object::Host(*agent),
+        Scheduled::OperationStarted { operation } => (&operation.target).into(),
+        Scheduled::OperationAdvanced { target, .. } | Scheduled::OperationEnded { target, .. } => {
+            target.into()
+        }
         Scheduled::DeploymentEnded { outcome: Outcome::Failed { service: path, .. }, .. }
         | Scheduled::ReleaseRequested { project: path, .. }
         | Scheduled::ReleaseSourceStored { project: path, .. }

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use scheduler_core::model::operations::Target;
 use scheduler_core::model::releases::Kind;
 use scheduler_core::model::{AttemptEnd, Eviction, Evidence, Outcome, Scale, Verdict};
 use scheduler_core::{Event, Record};
@@ -62,6 +63,14 @@ pub fn describe(event: Recorded<'_>, names: &Names) -> (&'static str, Facts) {
     match event {
         Recorded::Cluster(event) => (event.name(), crate::facts::of(event, names)),
         Recorded::Scheduler(event, _) => (event.name(), facts(event, names)),
+    }
+}
+
+fn targeted(facts: Builder, target: &Target, names: &Names) -> Builder {
+    match target {
+        Target::Cluster => facts,
+        Target::Agent { id, .. } => facts.text("agent_id", names.agent(*id)),
+        Target::Path(path) => facts.text("group", path),
     }
 }
 
@@ -133,6 +142,18 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
             .maybe("snapshot_at", snapshot.as_ref().map(|snapshot| moment::text(snapshot.at)))
             .maybe("message", stage.cause()),
         Event::ReleasesDeleted { project } => it.text("group", project),
+        Event::OperationStarted { operation } => targeted(it, &operation.target, names)
+            .number("number", operation.number)
+            .text("type", operation.work.kind())
+            .text("plan", operation.plan.digest()),
+        Event::OperationAdvanced { number, target, work } => targeted(it, target, names)
+            .number("number", *number)
+            .text("type", work.kind())
+            .text("stage", work.stage()),
+        Event::OperationEnded { number, target, verdict } => targeted(it, target, names)
+            .number("number", *number)
+            .text("verdict", verdict.name())
+            .maybe("message", verdict.cause()),
         Event::DeploymentAdvanced { deployment }
         | Event::CanariesPromoted { deployment, .. }
         | Event::ServiceArchived { deployment, .. }

@@ -18,7 +18,7 @@ use crate::{membership, permissions};
 
 /// Rejects a principal that may change no service or job at all, before its request is parsed.
 pub fn authorize_any_change(context: Context<'_>) -> Result<(), Error> {
-    let actions = [Action::RegisterFrameworks, Action::UpdateQuotas];
+    let actions = [Action::RegisterFrameworks, Action::UpdateQuotas, Action::DrainAgents];
     let rights = context.permissions;
     if actions.into_iter().any(|it| rights.may_any(it)) || rights.namespaces().any(|it| it.1) {
         return Ok(());
@@ -111,7 +111,9 @@ fn authorize_services(context: Context<'_>, command: &services::Command) -> Resu
         }
         C::ResetBackoff(id) => context.authorize_path(id),
         // Their routes and events check the ACLs.
-        C::SetPreemptible { .. } | C::Adopt(_) => Ok(()),
+        C::SetPreemptible { .. } | C::Adopt(_) | C::StartOperation(_) | C::CancelOperation(_) => {
+            Ok(())
+        }
         _ => permissions::check_administrator(context.permissions).map_err(Error::Forbidden),
     }
 }

@@ -58,6 +58,8 @@ pub struct Context<'a> {
     pub options: &'a Options,
     /// Describes the failing requests of each service that the ingress has flagged. Only the leader knows them.
     pub failing_requests: Option<&'a BTreeMap<String, String>>,
+    /// The progress that agents report, by the number of a transfer or the key of a backup. Only the leader knows it.
+    pub progress: Option<&'a BTreeMap<String, String>>,
 }
 
 /// The numbers of instances that are not withdrawn.

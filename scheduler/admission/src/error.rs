@@ -123,6 +123,7 @@ impl From<Rejection> for Error {
                 let path = if field == "volumes" { "container/volumes" } else { field };
                 Self::invalid(format!("/{path}"), format!("{id}: {cause}"))
             }
+            Rejection::Changed(cause) => Self::Changed(cause),
             Rejection::InvalidJob { job, field, cause } => {
                 Self::invalid(format!("/{field}"), format!("job '{job}': {cause}"))
             }

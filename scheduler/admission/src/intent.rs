@@ -47,6 +47,8 @@ pub enum Body {
     Json(Value),
     /// The number of the release, with its deployment.
     Release,
+    /// The id of the operation.
+    Operation,
 }
 
 impl Intent {

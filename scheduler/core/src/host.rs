@@ -42,6 +42,13 @@ impl View<'_> {
     }
 }
 
+/// The client that has requested an operation.
+#[derive(Clone, Debug, Default)]
+pub struct Requester {
+    pub principal: Option<Principal>,
+    pub reason: Option<Arc<str>>,
+}
+
 /// The leader, while it builds one journal entry.
 pub trait Host {
     /// Returns the working state, with the results of all calls so far.
@@ -54,8 +61,22 @@ pub trait Host {
     /// scheduler itself.
     fn call(&mut self, command: Command) -> Result<(Reply, Vec<statemachine::Event>), Rejection>;
 
+    /// Like [`Self::call`], on behalf of an operation's author, whom the journal then names with the reason.
+    fn call_for(
+        &mut self,
+        command: Command,
+        _requester: Requester,
+    ) -> Result<(Reply, Vec<statemachine::Event>), Rejection> {
+        self.call(command)
+    }
+
     /// Returns the principal of the request that is being decided.
     fn author(&self) -> Option<&Principal>;
+
+    /// Returns the reason that the client gave for that request.
+    fn reason(&self) -> Option<Arc<str>> {
+        None
+    }
 
     /// Adds a scheduler event to this entry.
     fn record(&mut self, event: &Event);

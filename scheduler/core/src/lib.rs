@@ -21,6 +21,7 @@
 //! - [`releases`]: the stages in which a project gets its next definitions.
 //! - [`queue`]: the capacity that is held for waiting work, and its expected start.
 //! - [`drain`]: what a drain does to both.
+//! - [`operations`]: the other changes with several stages, such as drains and requested backups.
 //! - [`ingress`]: what the proxies serve.
 //! - `engine`: the leader's [`Scheduler`], which tracks what changed and executes the plans.
 #![forbid(unsafe_code)]
@@ -34,6 +35,7 @@ pub mod ingress;
 pub mod jobs;
 pub mod model;
 mod mutation;
+pub mod operations;
 pub mod pattern;
 pub mod placement;
 pub mod preemption;
@@ -53,7 +55,7 @@ pub mod waits;
 pub use codec::{Entry, EntryWriter, Record};
 pub use engine::{HEALTH_CAUSE, Options, SESSION, Scheduler, Switch};
 pub use event::{Event, apply};
-pub use host::{Host, JobLaunch, Launch, View, Wire};
+pub use host::{Host, JobLaunch, Launch, Requester, View, Wire};
 pub use model::State;
 #[cfg(feature = "simulation")]
 pub use mutation::PLANTED;

@@ -26,6 +26,7 @@ pub(crate) fn admit<T>(read: impl FnOnce(&mut Reader<'_>) -> Option<T>) -> Optio
             permissions: &permissions,
             options: &options,
             failing_requests: None,
+            progress: None,
         };
         let mut reader = Reader::new(context, &HeldPorts::default());
         let result = read(&mut reader);

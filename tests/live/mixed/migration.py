@@ -83,7 +83,7 @@ class Migration(ABC):
     def replace_agents(self) -> None:
         site = self.site
         for port, agent_id in self.ids.items():
-            site.cli("agent", "drain", agent_id, "--wait")
+            site.cli("agent", "drain", agent_id, "--stop-services", "--wait")
             wait("the executors to exit", lambda port=port: not json.loads(get(port, "/state"))["frameworks"])
             site.kill(port)
             site.start(port, site.mesolith, "agent", *site.agent_flags(port))

@@ -68,10 +68,11 @@ def check_failed_update(user: User) -> None:
 def check_drain(user: User) -> None:
     agent, other = (it["agentId"] for it in user.serving("shop/web"))
     user.run("agent", "deactivate", other)
-    assert "/shop/web" in user.run("agent", "drain", agent, "--dry-run").stdout
-    user.run("agent", "drain", agent)
+    assert "/shop/web cannot run on another host" in user.run("agent", "drain", agent, status=1).stderr
+    assert "/shop/web" in user.run("agent", "drain", agent, "--stop-services", "--dry-run").stdout
+    user.run("agent", "drain", agent, "--max-grace-period=1hrs")
     wait("the cause", lambda: "none of 2 agents is suitable" in user.run("agent", "show", agent).stdout)
-    assert "--max-grace-period" in user.run("agent", "show", agent).stdout
+    assert "--stop-services" in user.run("agent", "show", agent).stdout
     assert len(user.serving("shop/shipper")) == 2
     user.run("agent", "reactivate", other)
     user.run("agent", "drain", agent, "--wait")

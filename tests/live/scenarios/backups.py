@@ -1,8 +1,10 @@
 """A team's volumes are backed up while they are written, restored, moved, and brought back with the whole cluster."""
 
 import json
+import re
 import shutil
 import signal
+import subprocess
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -213,9 +215,23 @@ def check_release(shop: Shop) -> None:
         assert shop.sh("cat /a/schema; echo ${RELEASE:-1}").split() == ["1", "1"]
 
 
+def abandon_drain(hosts: Hosts, host: Host) -> str:
+    """Kills the CLI as soon as the leader has accepted its drain, and returns the id of the operation."""
+    command = [hosts.mesolith, "node", "drain", host.name, "--wait", "--reason=retired"]
+    with subprocess.Popen(command, env=hosts.administrator(), stderr=subprocess.PIPE, text=True) as client:
+        started = next(match for line in client.stderr if (match := re.search(r"operation (\d+) .* is moving", line)))
+        client.kill()
+    return started[1]
+
+
 def check_move(shop: Shop) -> None:
     source, hosts = shop.host(), shop.hosts
-    hosts.cli("node", "drain", source.name, "--wait", timeout=300)
+    plan = hosts.cli("node", "drain", source.name, "--dry-run")
+    assert "volume /team/shop/data moves" in plan and "/team/shop/db stops" in plan, plan
+    operation = abandon_drain(hosts, source)
+    output = hosts.cli("operation", "follow", operation, check=False, timeout=300)
+    assert output.returncode == 0 and ": done" in output.stderr and "no volume" not in output.stderr, output
+    assert '"reason":"retired"' in hosts.cli("operation", "show", operation, "--json").replace(" ", "")
     [retained] = wait("the retained copy", lambda: not any(source.work_dir.glob("agent/volumes/roles/*/*/rows")) and newest_rows(source))
     rows = shop.sh("cat /a/rows")
     assert shop.host() is not source and rows.startswith(retained.read_text())

@@ -124,7 +124,7 @@ def check_listing(projects: Projects, srv: Path) -> None:
     each = {"deploy": {"mode": "global"}, "volumes": ["own:/own"], "tmpfs": ["/memory"]}
     projects.up("plain", {"db": bind(srv / "plain"), "each": each}, own={})
     (srv / "plain/note").write_text("unsaved")
-    output = projects.run("backup", "now")
+    output = projects.run("backup", "now", status=1)
     assert f"/plain/db: /d is not saved: {srv}/plain is a host path" in output and "host-paths" not in output, output
     assert "no volume that backups include" in projects.run("backup", "now", "plain", status=1)
     status = projects.status()
@@ -155,7 +155,7 @@ def check_saved_path(projects: Projects, srv: Path) -> None:
 
 def check_cluster(projects: Projects, srv: Path, spare: Host) -> None:
     hosts = projects.hosts
-    projects.run("backup", "now")
+    assert "/plain/db: /d is not saved" in projects.run("backup", "now", status=1)
     for host in hosts.all[:-1]:
         host.stop(signal.SIGKILL)
         ip(f"link delete {host.name}")

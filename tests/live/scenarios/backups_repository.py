@@ -182,6 +182,7 @@ def start_writer(hosts: Hosts, shared: Path) -> None:
     shared.mkdir()
     mount = {"type": "bind", "source": str(shared), "target": "/shared", "x-mesolith": {"shared": True}}
     writer = {"image": "plain", "command": ["sh", "-c", "echo >>/shared/starts; sleep 1000000"], "volumes": [mount]}
+    writer["labels"] = {"mesolith.backup": "off"}
     writer |= {"restart": "always", "stop_grace_period": "0s", "x-mesolith": {"monitor": "0s"}}
     # A path within the project's directory would be uploaded.
     file = hosts.directory / "files/compose.yaml"

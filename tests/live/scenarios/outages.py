@@ -159,7 +159,7 @@ def check_planned_work(site: Site) -> None:
     site.settle()
 
     host = site.host_of("db")
-    hosts.cli("agent", "drain", host.name, "--wait")
+    hosts.cli("agent", "drain", host.name, "--stop-services", "--wait")
     host.stop()
     site.expect_nothing("the drain and shutdown of the database's host")
     host.start()

@@ -288,7 +288,7 @@ class Switch(Migration):
         with subprocess.Popen(["timeout", str(TIMEOUT), *command], stderr=subprocess.PIPE, text=True) as drain:
             line = next((it for it in drain.stderr if "acknowledge" in it), "")
             drain.terminate()
-        assert "to acknowledge TASK_KILLED of task unacknowledged" in line, line
+        assert "to acknowledge the terminal update of task unacknowledged" in line, line
         assert "unacknowledged" in self.site.cli("agent", "show", draining)
         self.poller.stop()
         events = self.site.cli("replay", "log", "--event=ClusterTakenOver,ClusterHandedBack")

@@ -55,6 +55,13 @@ operator POST   /deployments/$deployment/promote
 operator POST   /deployments/$deployment/cancel
 operator POST   /deployments/$deployment/rollback
 member   GET    /drains/$agent
+admin    POST   /drains/$agent {"stopServices": true}
+member   GET    /operations?all=true
+absent   GET    /operations/999
+viewer   GET    /operations/zebra/site@1
+operator POST   /operations/zebra/site@1/cancel
+operator POST   /backups {"path": "zebra"}
+admin    POST   /backups {}
 member   GET    /jobs
 viewer   GET    /jobs/zebra.backup
 operator PUT    /jobs {"jobs": [{"name": "zebra.backup", "template": $template}]}

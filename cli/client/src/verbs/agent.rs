@@ -4,17 +4,20 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 
-use super::agent_change::{AgentAction, Change, Drain, Gone};
+use super::agent_change::{AgentAction, Change, Gone};
 use super::agent_held::{AgentGiveUp, AgentHeld};
 use super::agent_list::AgentList;
 use super::agent_show::AgentShow;
+use super::drain::AgentDrain;
 
 const DRAINING: &str = "\
+A drain is rejected if a service would stay down, unless you pass --stop-services.
 An agent is drained once all its tasks are terminal and acknowledged. It is not offered again until
 `mesolith agent reactivate`, which also cancels a drain in progress.
 
 Examples:
   mesolith agent drain ID                                   # use each task's grace period
+  mesolith agent drain ID --stop-services --wait            # a reboot, or the only host
   mesolith agent drain ID --max-grace-period 10mins --wait
   mesolith agent drain ID --mark-gone                       # decommission the host
   mesolith agent drain ID --cancel";
@@ -25,9 +28,9 @@ pub enum AgentVerb {
     #[command(visible_alias = "ls")]
     List(AgentList),
     Show(AgentShow),
-    /// Stop offering an agent's resources and kill its tasks gracefully
+    /// Move an agent's services and volumes to other agents, let its jobs finish, and kill its other tasks gracefully
     #[command(after_help = DRAINING)]
-    Drain(Drain),
+    Drain(AgentDrain),
     /// Stop offering an agent's resources; its tasks keep running
     Deactivate(Change),
     /// Resume offers for an agent and cancel its drain; kills already sent are not undone

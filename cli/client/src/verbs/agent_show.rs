@@ -11,7 +11,7 @@ use protocol::v1::{Attribute, Resource, Task};
 use serde::Serialize;
 
 use super::task_row::{Names, TaskRow};
-use super::{Masters, agent_drain_report, agent_list, block_on, details, holdings};
+use super::{Masters, agent_list, block_on, details, holdings};
 use crate::client::Leader;
 use crate::plain::plain;
 use crate::table;
@@ -81,10 +81,9 @@ impl AgentShow {
         }
         let disks = agent.total_resources.iter().filter_map(|it| it.disk.clone());
         let domain = info.domain.as_ref().and_then(|it| it.fault_domain.as_ref());
-        let drain = match agent.drain_info {
-            Some(_) => agent_drain_report::lines(&leader, &agent_id).await.unwrap_or_default(),
-            None => Vec::new(),
-        };
+        // A principal may view agents without permission to read services.
+        let waits = leader.call(routes::DRAIN.at(&agent_id)).await.unwrap_or_default().waits;
+        let drain = waits.into_iter().map(|wait| wait.text).collect();
         let listed =
             leader.query::<serde_json::Value>("agents", &[("agent_id", agent_id.clone())]).await;
         Ok(Report {
@@ -121,7 +120,7 @@ pub(super) async fn active_tasks(leader: &Leader, agent_id: &str) -> anyhow::Res
 }
 
 /// Returns the tasks on an agent, including terminal ones whose update is not acknowledged.
-pub(super) async fn tasks_on(leader: &Leader, agent_id: &str) -> anyhow::Result<Vec<Task>> {
+async fn tasks_on(leader: &Leader, agent_id: &str) -> anyhow::Result<Vec<Task>> {
     let all = leader.tasks_of_agent(agent_id).await?;
     let all = all.tasks.into_iter().chain(all.unreachable_tasks);
     Ok(all.filter(|it| it.agent_id.value == agent_id).collect())

@@ -48,6 +48,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
             ("status", "Summarize the cluster's health"),
             ("ps", "List what runs"),
             ("conditions", "List the current problems"),
+            ("operation", "List, follow and cancel releases, drains and backups"),
             ("top", "Show CPU, memory, disk and request errors, now or earlier"),
             ("logs", "Read and search the output of a service or job"),
             ("why", "Explain recent incidents"),

@@ -2,7 +2,6 @@
 
 mod agent;
 mod agent_change;
-mod agent_drain_report;
 mod agent_held;
 mod agent_list;
 mod agent_show;
@@ -13,6 +12,7 @@ mod conditions;
 pub mod connection;
 mod definitions;
 pub mod details;
+mod drain;
 pub mod event_filters;
 mod events;
 mod execute;
@@ -38,6 +38,7 @@ pub mod node;
 pub(crate) mod node_add;
 mod node_inspect;
 pub(crate) mod node_upgrade;
+mod operation;
 mod outcome;
 mod people;
 mod preemption;
@@ -104,6 +105,7 @@ pub enum PlatformVerb {
     Ingress(ingress::Ingress),
     Ps(ps::Ps),
     Conditions(conditions::Conditions),
+    Operation(operation::Operation),
     Top(top::Top),
     Queue(queue::Queue),
     Preemption(preemption::Preemption),
@@ -185,6 +187,7 @@ impl PlatformVerb {
             Self::Image(verb) => verb.run(),
             Self::Ps(verb) => verb.run(),
             Self::Conditions(verb) => verb.run(),
+            Self::Operation(verb) => verb.run(),
             Self::Top(verb) => verb.run(),
             Self::Queue(verb) => verb.run(),
             Self::Preemption(verb) => verb.run(),

@@ -37,7 +37,7 @@ pub(crate) struct Node {
 enum Action {
     Add(Add),
     Upgrade(Upgrade),
-    Drain(super::backups::drain::Drain),
+    Drain(super::drain::NodeDrain),
     /// List the nodes and their certificates
     #[command(visible_alias = "ls")]
     List(Output),

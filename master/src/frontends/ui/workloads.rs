@@ -91,6 +91,7 @@ fn render(
         permissions: &permissions.clone().with_namespaces(same),
         options: &Options::default(),
         failing_requests: None,
+        progress: None,
     };
     if request.endpoint == CONDITIONS {
         return Ok(call::respond(&routes::CONDITIONS, &conditions::list(context, None, false)));

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 
 use platform_state::audit;
 use scheduler_core::services::{
     Command as ServiceCommand, Rejection as ServiceRejection, Reply as ServiceReply, STEP_CAUSE,
 };
-use scheduler_core::{Event as SchedulerEvent, Host, Record, SESSION, Scheduler, View};
+use scheduler_core::{Event as SchedulerEvent, Host, Record, Requester, SESSION, Scheduler, View};
 use statemachine::allocator::{Allocate, Exclusions, ProposeOffers};
 use statemachine::task::Update;
 use statemachine::{
@@ -105,6 +106,25 @@ struct IterationHost<'a, T> {
     turn: &'a mut Iteration<T>,
 }
 
+impl<T> Iteration<T> {
+    /// Records the reason for the cluster's record at this position, if there is one.
+    pub(super) fn explain_record(&mut self, position: usize, reason: &str) {
+        let Some(record) = self.records.get(position) else { return };
+        self.scheduled.begin(Record {
+            cause: record.cause.as_str().into(),
+            principal: record.principal.clone(),
+            origin: record.origin.clone(),
+            events: Vec::new(),
+        });
+        self.push_reason(reason);
+    }
+
+    fn push_reason(&mut self, reason: &str) {
+        let given = audit::Event::ReasonGiven { reason: reason.into() };
+        self.scheduled.push(&SchedulerEvent::Platform(given.into()));
+    }
+}
+
 impl<T> Core<T> {
     pub(super) fn transact(
         &mut self,
@@ -123,16 +143,9 @@ impl<T> Core<T> {
         let (records, scheduled) = (turn.records.len(), turn.scheduled.bytes());
         self.dispatch(turn, work);
         if turn.scheduled.bytes() == scheduled {
-            let Some(record) = turn.records.get(records) else { return };
-            turn.scheduled.begin(Record {
-                cause: record.cause.as_str().into(),
-                principal: record.principal.clone(),
-                origin: record.origin.clone(),
-                events: Vec::new(),
-            });
+            return turn.explain_record(records, reason);
         }
-        let given = audit::Event::ReasonGiven { reason: reason.into() };
-        turn.scheduled.push(&SchedulerEvent::Platform(given.into()));
+        turn.push_reason(reason);
     }
 
     pub(super) fn step_scheduler(&mut self, turn: &mut Iteration<T>) {
@@ -202,7 +215,8 @@ fn acknowledge_untracked(state: &State, update: &Update) -> Option<Effect> {
 }
 
 impl<T> RecordingHost for IterationHost<'_, T> {
-    fn begin(&mut self, cause: &str, Caller { principal, origin, .. }: Caller) {
+    fn begin(&mut self, cause: &str, Caller { principal, origin, reason, .. }: Caller) {
+        self.turn.reason = reason;
         self.turn.author.clone_from(&principal);
         self.turn.scheduled.begin(Record {
             cause: cause.into(),
@@ -241,6 +255,23 @@ impl<T> Host for IterationHost<'_, T> {
         }
         let reply = self.turn.decided.last().map_or(Ok(Reply::Done), |it| it.outcome.clone())?;
         Ok((reply, self.turn.records.get(recorded).map_or_default(|it| it.events.clone())))
+    }
+
+    fn call_for(
+        &mut self,
+        command: Command,
+        Requester { principal, reason }: Requester,
+    ) -> Result<(Reply, Vec<Event>), Rejection> {
+        let recorded = self.turn.records.len();
+        self.core.decide(self.turn, &command, Caller { principal, ..Caller::default() }, None);
+        let reply = self.turn.decided.last().map_or(Ok(Reply::Done), |it| it.outcome.clone())?;
+        let Some(record) = self.turn.records.get(recorded) else { return Ok((reply, Vec::new())) };
+        self.turn.reasons.extend(reason.map(|reason| (recorded, reason)));
+        Ok((reply, record.events.clone()))
+    }
+
+    fn reason(&self) -> Option<Arc<str>> {
+        self.turn.reason.clone()
     }
 
     fn author(&self) -> Option<&statemachine::Principal> {

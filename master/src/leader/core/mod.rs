@@ -412,7 +412,10 @@ impl<T> Core<T> {
         Ok(())
     }
 
-    fn close(&mut self, turn: Iteration<T>) -> (Option<Proposal>, Option<Release<T>>) {
+    fn close(&mut self, mut turn: Iteration<T>) -> (Option<Proposal>, Option<Release<T>>) {
+        for (position, reason) in std::mem::take(&mut turn.reasons) {
+            turn.explain_record(position, &reason);
+        }
         self.meter.operations.record_removals(&turn.before, &self.state);
         let bytes = turn.bytes + turn.scheduled.bytes();
         let release = Release { state: self.state.clone(), decided: turn.decided };
@@ -454,6 +457,10 @@ struct Iteration<T> {
     draws: u64,
     /// The principal of the scheduler command that is being decided.
     author: Option<Principal>,
+    /// The reason that this principal gave.
+    reason: Option<Arc<str>>,
+    /// The reasons for the calls of operations, by their positions in `records`. They follow all other scheduler events.
+    reasons: Vec<(usize, Arc<str>)>,
 }
 
 impl<T> Iteration<T> {
@@ -472,6 +479,8 @@ impl<T> Iteration<T> {
             scheduled,
             draws: 0,
             author: None,
+            reason: None,
+            reasons: Vec::new(),
         }
     }
 

@@ -1,7 +1,6 @@
 //! Describes the backups and transfers that a client may see.
 
 use backup::api::{self, Overview, Subject};
-use controllers::backups::saved_times;
 use controllers::conditions::Overdue;
 use platform_state::backups::{
     CLUSTER, Deletion, Phase, REPOSITORY, Source, State, Transfer, Volume,
@@ -10,6 +9,7 @@ use platform_state::namespaces::prefix_of;
 use scheduler_api::Context;
 use scheduler_api::permissions::{is_administrator, may_view_path};
 use scheduler_core::services::unreported_data;
+use scheduler_core::volumes::restorable::{JOURNAL_FAILED, saved_times};
 use scheduler_core::volumes::units::{Part, Unit};
 use scheduler_core::volumes::unprotected::{unprotected, unrestorable};
 use statemachine::{AgentId, Time};
@@ -82,10 +82,8 @@ impl Subjects<'_> {
         if failed_at < latest {
             subject.progress.get_or_insert_with(|| "waiting for the cluster's backup".into());
         } else if subject.failure.is_none() {
-            // Only administrators may see the cause.
-            let cause = "its data is stored, but the cluster's backup has failed, so `init --restore` would leave it out; \
-                         `mesolith backup status` shows an administrator the cause";
-            (subject.failed_ms, subject.failure) = (failed_at.map(|it| it.0), Some(cause.into()));
+            (subject.failed_ms, subject.failure) =
+                (failed_at.map(|it| it.0), Some(JOURNAL_FAILED.into()));
         }
         subject
     }

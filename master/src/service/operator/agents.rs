@@ -4,6 +4,9 @@ use protocol::access::Action;
 use protocol::google::Duration;
 use protocol::v1::master::call::Type;
 use protocol::v1::master::{Call, call};
+use scheduler_api::Transaction as _;
+use scheduler_core::model::operations::{DrainStage, Id};
+use scheduler_core::services;
 use statemachine::agent::{Deactivate, DrainAgent, MarkGone, Reactivate};
 use statemachine::{AgentId, Command, Rejection};
 
@@ -39,7 +42,13 @@ pub(crate) async fn execute(
     let agent = master.committed.state().find_agent(&name).ok_or_else(|| unknown(&name))?;
     let command = command(agent, &call).map_err(OperatorError::Invalid)?;
     if removes {
-        preserve_images(master, agent, is_gone).await?;
+        preserve_images(master, agent, is_gone).await.map_err(|obstacle| match obstacle {
+            Obstacle::Lasting(cause) => OperatorError::Invalid(cause),
+            Obstacle::Copying(cause) => OperatorError::Unavailable(cause),
+        })?;
+    }
+    if call.r#type() == Type::ReactivateAgent && cancel_moves(master, change, agent).await? {
+        return Ok(());
     }
     match change.submit(master, command).await? {
         Ok(_) => Ok(()),
@@ -48,8 +57,31 @@ pub(crate) async fn execute(
     }
 }
 
+/// Cancels a drain that is still moving volumes, whose agent is active. Returns whether nothing is left to reactivate.
+async fn cancel_moves(
+    master: &Master,
+    change: &Change,
+    agent: AgentId,
+) -> Result<bool, OperatorError> {
+    let cancel = master.inbox.transact(change.term, 0, change.caller.clone(), move |transaction| {
+        let operations = &transaction.states().0.operations;
+        let moving =
+            operations.drain_of(agent).filter(|(_, drain)| drain.stage != DrainStage::Draining);
+        let Some(id) = moving.map(|(operation, _)| Id::Number(operation.number)) else {
+            return false;
+        };
+        transaction.decide(&services::Command::CancelOperation(id)).is_ok()
+            && transaction.states().1.cluster.agents.get(&agent).is_some_and(|it| !it.deactivated)
+    });
+    cancel.await.map_err(|_| OperatorError::LeadershipLost)
+}
+
 /// Waits until other agents have an agent's pushed images. A host that has failed can always be marked gone.
-async fn preserve_images(master: &Master, id: AgentId, is_gone: bool) -> Result<(), OperatorError> {
+pub(crate) async fn preserve_images(
+    master: &Master,
+    id: AgentId,
+    is_gone: bool,
+) -> Result<(), Obstacle> {
     let Some(agent) = master.committed.state().agents.get(&id).cloned() else { return Ok(()) };
     let has_failed = !agent.connection.is_connected() || master.feed.silent.borrow().contains(&id);
     // Clients repeat a drain to find out whether it has ended.
@@ -58,10 +90,10 @@ async fn preserve_images(master: &Master, id: AgentId, is_gone: bool) -> Result<
         return Ok(());
     }
     keep_images(master, &agent).await.map_err(|obstacle| match obstacle {
-        Obstacle::Lasting(cause) => OperatorError::Invalid(format!(
+        Obstacle::Lasting(cause) => Obstacle::Lasting(format!(
             "{cause}. To lose the images instead, stop the agent and run `mesolith agent gone`"
         )),
-        Obstacle::Copying(cause) => OperatorError::Unavailable(cause),
+        copying @ Obstacle::Copying(_) => copying,
     })
 }
 

@@ -3,6 +3,7 @@ import type { VNode } from "preact";
 import { call, useCluster } from "../api";
 import { Action } from "../components/action";
 import { Chips, Empty, Header, Load, Meter, Properties, ResourceCards, Tabs, Time } from "../components/basics";
+import { DrainButton, DrainProgress, useDrain } from "../components/drain";
 import { FileView } from "../components/files";
 import { Incidents } from "../components/incidents";
 import { Choice, ClusterTable, type Column, STATE } from "../components/table";
@@ -76,27 +77,14 @@ function Actions({ agent }: { agent: Agent }): VNode {
           <p>Its resources are offered to frameworks again.</p>
         </Action>
       )}
-      {!agent.state.startsWith("DRAIN") && (
-        <Action
-          danger
-          needs="drain"
-          label="Drain"
-          subject={agent.hostname}
-          run={({ grace }) => call("DRAIN_AGENT", { agent_id, max_grace_period: grace ? { seconds: Number(grace) } : undefined })}
-        >
-          <p>All tasks on this agent are killed, and its resources are not offered until you reactivate it.</p>
-          <label>
-            Maximum grace period in seconds
-            <input name="grace" type="number" min="0" placeholder="Each task's own" />
-          </label>
-        </Action>
-      )}
+      {agent.state !== "DRAINED" && <DrainButton id={agent.agent_id} hostname={agent.hostname} />}
     </>
   );
 }
 
 export function AgentPage({ id, tasks }: { id: string; tasks: Params }): VNode {
   const filter = { agent_id: id };
+  const drain = useDrain(id);
   return (
     <Load result={useCluster<Page<Agent>>("agents", filter)}>
       {({ items: [it] }) =>
@@ -107,6 +95,7 @@ export function AgentPage({ id, tasks }: { id: string; tasks: Params }): VNode {
             <Header parent="agents" name={it.hostname} state={it.state}>
               <Actions agent={it} />
             </Header>
+            {drain && <DrainProgress id={id} hostname={it.hostname} drain={drain} />}
             <UnhealthyAgents id={id} />
             <Properties
               items={{

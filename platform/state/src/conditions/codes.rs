@@ -157,6 +157,12 @@ codes! {
     PAUSED = "paused", "job", Viewers, Plan, Warning, Requested;
     EARLIER_RUN = "earlier-run", "job", Viewers, Plan, Warning, Requested;
     STRAY_TASK = "stray-task", "job", Viewers, Plan, Warning, OfEvent;
+    STARTING = "starting", "operation", Viewers, Plan, Warning, Requested;
+    STOPPING = "stopping", "operation", Viewers, Plan, Warning, Requested;
+    RUNNING_JOB = "running-job", "operation", Viewers, Plan, Warning, Requested;
+    TRANSFER = "transfer", "operation", Viewers, Plan, Warning, Requested;
+    BACKUP = "backup", "operation", Viewers, Plan, Warning, Requested;
+    ACKNOWLEDGEMENT = "acknowledgement", "operation", Viewers, Plan, Warning, Requested;
 }
 
 impl Code {

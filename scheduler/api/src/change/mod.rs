@@ -29,7 +29,7 @@ use self::release::{Admitted, Contract};
 use self::reply::Success;
 use crate::dispatch::Api;
 use crate::handlers::adoption;
-use crate::views::plans;
+use crate::views::{operations, plans};
 
 /// A request that is not a GET, before its body is parsed.
 #[derive(Clone, Debug)]
@@ -146,6 +146,15 @@ fn prepare_staged(
                 if is_dry_run { plans::effects_on_jobs(context, &events) } else { Vec::new() };
             success =
                 Success::new(200, Body::Json(json!(JobChanges { jobs, ignored_fields, effects })));
+        }
+        Command::Services(services::Command::StartOperation(submission)) => {
+            // The leader loop checks it again. This spares it the requests that are rejected anyway.
+            let admitted =
+                scheduler_core::operations::admit(context.state, context.view, submission);
+            let plan = admitted.map_err(|rejection| api.error(rejection.into()))?.plan;
+            if is_dry_run {
+                return Err(Response::json(200, &operations::plan(context, &plan)));
+            }
         }
         Command::Services(command)
             if is_dry_run && !matches!(command, services::Command::Adopt(_)) =>

@@ -1,6 +1,6 @@
 //! Renders the response to a change that succeeded, also for its retries.
 
-use routes::types::{Composed, Started, StartedRelease, StartedRun};
+use routes::types::{Composed, Started, StartedOperation, StartedRelease, StartedRun};
 use scheduler_admission::json::timestamp;
 use scheduler_admission::{Body, Context, Request, Response};
 use scheduler_core::model::Reply;
@@ -56,7 +56,7 @@ impl Success {
                 (Some(Started { deployment_id: id.to_string(), version: timestamp(version) }), 0)
             }
             Reply::Run(run) => (None, run),
-            Reply::Done | Reply::Release { .. } => (None, 0),
+            Reply::Done | Reply::Release { .. } | Reply::Operation(_) => (None, 0),
         };
         let location = match (&self.body, request.segments().first()) {
             (Body::Service(id) | Body::Created(id), Some(collection)) if self.status == 201 => {
@@ -86,6 +86,14 @@ impl Success {
                         Response::json(self.status, &composed)
                     }
                 }
+            }
+            Body::Operation => {
+                let operation = if let Reply::Operation(number) = reply {
+                    number.to_string()
+                } else {
+                    String::new()
+                };
+                Response::json(self.status, &StartedOperation { operation })
             }
             Body::Run => {
                 Response::json(self.status, &StartedRun { run, unsatisfiable: self.unsatisfiable })

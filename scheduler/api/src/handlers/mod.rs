@@ -9,6 +9,7 @@ mod grants;
 mod groups;
 mod jobs;
 mod namespaces;
+mod operations;
 mod preemption;
 pub(crate) mod projects;
 mod releases;
@@ -39,6 +40,7 @@ pub(crate) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
         volumes::routes,
         deployments::routes,
         drains::routes,
+        operations::routes,
         runs::routes,
         jobs::routes,
         webhooks::routes,

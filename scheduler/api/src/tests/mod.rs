@@ -18,6 +18,7 @@ mod marathon_clients;
 mod marathon_tasks;
 mod members;
 mod namespaces;
+mod operations;
 mod origins;
 mod plans;
 mod projects;
@@ -115,6 +116,7 @@ impl Client {
             permissions: &self.permissions,
             options: &self.options,
             failing_requests: None,
+            progress: None,
         }
     }
 

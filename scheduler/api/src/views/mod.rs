@@ -2,6 +2,7 @@
 
 pub(crate) mod deployments;
 pub(crate) mod jobs;
+pub(crate) mod operations;
 pub(crate) mod plans;
 pub(crate) mod preemption;
 pub(crate) mod queue;

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use platform_state::backups::{Backup, CLUSTER, Command, Content, Phase, State};
+use scheduler_core::volumes::restorable::awaiting_journal;
 use statemachine::Time;
 
 use super::context::{Context, Extension, failure, success};
 use super::orders::{Done, Outcome, Task};
-use super::restorable::awaiting_journal;
 
 /// How long the cluster's backup waits for those of volumes, unless it [is urgent](is_urgent).
 const DELAY_MAX_MS: u64 = 600_000;

@@ -10,7 +10,6 @@ mod maintenance;
 mod orders;
 mod ownership;
 mod recovery;
-mod restorable;
 #[cfg(test)]
 mod tests;
 mod transfers;
@@ -29,7 +28,6 @@ pub use self::orders::{
     AgentOrder, AgentStatus, Assignments, Description, Done, Order, Outcome, Peer, Reports,
     Snapshot, Task,
 };
-pub use self::restorable::saved_times;
 use crate::{Controller, Round};
 
 /// The controller of backups, moves and restores.

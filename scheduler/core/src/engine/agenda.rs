@@ -9,6 +9,7 @@ use statemachine::{AgentId, Event as ClusterEvent, FrameworkId, TaskId, Time};
 use super::gangs::Formation;
 use super::lending::Lending;
 use super::mean_shares::MeanShares;
+use super::operations::Review;
 use super::overdue::OfferAges;
 use super::queue::{Class, ClassId, Queue, Waiting};
 use super::unsurveyed::Survey;
@@ -35,6 +36,7 @@ pub(super) struct Agenda {
     /// The tasks that may have an unprocessed update.
     pub(super) tasks: BTreeSet<TaskId>,
     pub(super) projects: BTreeSet<Path>,
+    pub(super) operations: Review,
     pub(super) deployments: BTreeSet<Uuid>,
     pub(super) workloads: BTreeSet<Workload>,
     /// The agents that may have more resources available.
@@ -91,6 +93,7 @@ impl Agenda {
             record_jobs: crate::stored::record_jobs(state),
             tasks: state.owners.keys().cloned().collect(),
             projects: state.projects.keys().cloned().collect(),
+            operations: Review::of(state),
             deployments: state.deployments.keys().copied().collect(),
             workloads: services(state)
                 .chain(state.jobs.keys().cloned().map(Workload::Job))
@@ -114,6 +117,7 @@ impl Agenda {
             || !self.record_jobs.is_empty()
             || !self.tasks.is_empty()
             || !self.projects.is_empty()
+            || self.operations.is_due(now)
             || !self.deployments.is_empty()
             || !self.workloads.is_empty()
             || !self.sweeps.is_empty()
@@ -132,7 +136,8 @@ impl Agenda {
     }
 
     pub(super) fn next_timer(&self) -> Option<Time> {
-        self.timers.first().map(|(at, _)| *at).into_iter().chain(self.postponed.poll_at).min()
+        let first = self.timers.first().map(|(at, _)| *at);
+        [first, self.postponed.poll_at, self.operations.next_timer()].into_iter().flatten().min()
     }
 
     fn is_search_due(&self, now: Time) -> bool {
@@ -282,6 +287,7 @@ impl Agenda {
     /// Notes a scheduler event that is about to be applied to `state`.
     pub(super) fn note_event(&mut self, state: &State, event: &Event) {
         self.workloads.extend(event.workload());
+        self.operations.note(event);
         self.note_queue_event(state, event);
         self.note_replica_event(state, event);
         let services_of =

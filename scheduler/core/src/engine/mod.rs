@@ -29,6 +29,7 @@ mod migration;
 mod moves;
 mod notices;
 mod offers;
+mod operations;
 mod overdue;
 mod overuse;
 mod ownership;
@@ -177,8 +178,17 @@ impl Scheduler {
         caller: Option<&Principal>,
     ) -> Result<Reply, Rejection> {
         let (seed, view) = (host.random(), host.view());
-        if let Command::StartRelease(proposal) = command {
-            return Step { scheduler: self, host }.start_release(proposal, caller);
+        match command {
+            Command::StartRelease(proposal) => {
+                return Step { scheduler: self, host }.start_release(proposal, caller);
+            }
+            Command::StartOperation(submission) => {
+                return Step { scheduler: self, host }.start_operation(submission, caller);
+            }
+            Command::CancelOperation(id) => {
+                return Step { scheduler: self, host }.cancel_operation(id, caller);
+            }
+            _ => {}
         }
         let mut decision = services::decide(&self.state, view.now, seed, command)?;
         services::complete(&self.state, caller, &mut decision.events)?;
@@ -269,6 +279,7 @@ impl Scheduler {
     pub fn observe(&mut self, cluster: &statemachine::State, events: &[statemachine::Event]) {
         for event in events {
             self.agenda.survey.note(&self.state, cluster, event);
+            self.agenda.operations.note_cluster_event(event);
         }
         if !self.state.is_unused() {
             self.observe_arrivals(cluster, events);
@@ -349,6 +360,8 @@ impl Step<'_> {
                     Workload::Job(name) => self.supervise_job(name),
                 }
                 self.note_usage(&workload);
+            } else if agenda.operations.is_due(now) {
+                self.review_operations();
             } else if let Some((agent, data)) = agenda.unclaimed.pop_first() {
                 self.claim_data(agent, &data);
             } else if let Some((agent, reports)) = self.scheduler.reports.pop_first() {

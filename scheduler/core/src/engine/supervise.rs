@@ -7,7 +7,6 @@ use statemachine::{TaskId, TaskKey, Time};
 use super::Step;
 use crate::event::Event;
 use crate::model::{Instance, Outcome, Path, Rollout, Scale, Service, StopCause, Uuid, Workload};
-use crate::placement::evacuation_of;
 use crate::services::{Plan, RECONNECT_GRACE_MS, current_failure, plan, stops_after, withdrawal};
 use crate::volumes::former_tasks;
 
@@ -94,12 +93,12 @@ impl Step<'_> {
     fn stop_instances(&mut self, service: &Service, plan: &Plan) {
         for (id, cause) in &plan.withdraw {
             if let Some(instance) = service.instances.get(id) {
-                let mut event = withdrawal(service, instance, *cause, self.now());
-                if let Event::InstanceWithdrawn { stopping, .. } = &mut event
-                    && *cause == StopCause::Evacuated
-                {
-                    stopping.evacuation = evacuation_of(self.host.view(), instance.agent);
-                }
+                let event = match cause {
+                    StopCause::Evacuated => {
+                        crate::services::evacuation(self.host.view(), service, instance)
+                    }
+                    _ => withdrawal(service, instance, *cause, self.now()),
+                };
                 self.record(&event);
             }
         }

@@ -108,6 +108,13 @@ impl State {
                 self.advance_release(project, *release, at, stage, snapshot.as_ref())?;
             }
             Event::ReleasesDeleted { project } => self.delete_releases(project)?,
+            Event::OperationStarted { operation } => self.operations.start(operation),
+            Event::OperationAdvanced { number, work, .. } => {
+                self.operations.advance(*number, at, work)?;
+            }
+            Event::OperationEnded { number, verdict, .. } => {
+                self.operations.end(*number, at, verdict)?;
+            }
             Event::UpdateFailureChanged { service, failure } => {
                 self.service_mut(service)?.failed_update.clone_from(failure);
             }

@@ -6,6 +6,7 @@ mod deployments;
 mod images;
 mod jobs;
 mod lifecycle;
+mod operations;
 mod ports;
 mod releases;
 mod replicas;
@@ -22,6 +23,7 @@ use serde::{Deserialize, Serialize};
 use statemachine::{AgentId, FrameworkId, Principal, Role, TaskId, TaskState, Time};
 
 pub use self::apply::apply;
+use crate::model::operations::{Operation, Target, Verdict, Work};
 use crate::model::releases::{Kind, Request, Snapshot, Stage};
 use crate::model::{
     Action, Advance, Attempt, AttemptEnd, Backoff, Eviction, Exits, FailedUpdate, Failure, Fault,
@@ -127,6 +129,12 @@ events! {
     ReleaseAdvanced { project: Path, release: u64, stage: Stage, snapshot: Option<Snapshot> },
     /// A project without services and jobs lost its releases and their sources.
     ReleasesDeleted { project: Path },
+    /// An operation was admitted with its plan.
+    OperationStarted { operation: Arc<Operation> },
+    /// An operation reached a stage, whose work the preceding events have started.
+    OperationAdvanced { number: u64, target: Target, work: Work },
+    /// An operation got its verdict.
+    OperationEnded { number: u64, target: Target, verdict: Verdict },
     /// The update of a service failed or, with `None`, all its instances became healthy after all.
     UpdateFailureChanged { service: Path, failure: Option<Arc<FailedUpdate>> },
     /// An instance's tasks were launched in this entry.

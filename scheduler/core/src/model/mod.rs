@@ -21,6 +21,7 @@ mod job_task;
 mod masking;
 pub mod messages;
 mod needs;
+pub mod operations;
 mod overuse;
 mod placement;
 mod projects;

@@ -30,6 +30,8 @@ pub enum Reply {
         /// The id and version of the deployment, if one has started.
         deployment: Option<(Uuid, Time)>,
     },
+    /// The number of the operation that does the requested work.
+    Operation(u64),
 }
 
 /// The result of a request with an idempotency key.

@@ -82,6 +82,9 @@ pub struct State {
     /// The releases of each Compose project, by its group.
     #[serde(skip_serializing_if = "OrdMap::is_empty")]
     pub projects: OrdMap<Path, Arc<super::releases::History>>,
+    /// The operations other than releases.
+    #[serde(skip_serializing_if = "super::operations::Operations::is_empty")]
+    pub operations: super::operations::Operations,
     /// When the journal last resumed from a backup.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restored_at: Option<Time>,
@@ -171,7 +174,7 @@ pub struct Release {
 }
 
 impl State {
-    /// Returns whether the scheduler was never used. It can still hold the faults of agents and the platform's state.
+    /// Returns whether the scheduler was never used. It can still hold operations, the faults of agents and the platform's state.
     pub fn is_unused(&self) -> bool {
         self.receipts.is_empty()
             && self.framework.is_none()

@@ -6,6 +6,7 @@ use statemachine::{FrameworkId, Principal, Role, Time};
 
 use crate::event::Event;
 pub use crate::model::Reply;
+use crate::model::operations::{Id, Submission};
 pub use crate::model::releases::Definition;
 use crate::model::releases::{Kind, Request};
 use crate::model::{Instance, JobName, Path, ScaleLimit, ScaleStep, Uuid};
@@ -17,6 +18,10 @@ pub enum Command {
     Change(Change),
     /// Records a release of a project, which the leader then carries out.
     StartRelease(Box<Proposal>),
+    /// Records an operation, which the leader then carries out.
+    StartOperation(Box<Submission>),
+    /// Ends an operation, and undoes what its kind can undo.
+    CancelOperation(Id),
     /// Replaces a running deployment with one that restores the earlier versions.
     Rollback(Uuid),
     /// Ends a deployment without undoing it.
@@ -181,6 +186,9 @@ pub enum Rejection {
     /// The request does not apply in the current state.
     #[error("{0}")]
     Conflict(String),
+    /// The plan differs from the one that the client has confirmed.
+    #[error("{0}")]
+    Changed(String),
     #[error(transparent)]
     Platform(#[from] platform_state::Rejection),
 }
@@ -199,6 +207,8 @@ pub const STEP_CAUSE: &str = "Schedule";
 pub const CAUSES: &[&str] = &[
     "ChangeServices",
     "StartRelease",
+    "StartOperation",
+    "CancelOperation",
     "RollBackDeployment",
     "CancelDeployment",
     "PromoteDeployment",
@@ -222,6 +232,8 @@ impl Command {
         match self {
             Self::Change(_) => "ChangeServices",
             Self::StartRelease(_) => "StartRelease",
+            Self::StartOperation(_) => "StartOperation",
+            Self::CancelOperation(_) => "CancelOperation",
             Self::Rollback(_) => "RollBackDeployment",
             Self::Cancel(_) => "CancelDeployment",
             Self::Promote(_) => "PromoteDeployment",

@@ -34,6 +34,8 @@ pub fn decide(
         Command::Change(change) => return deploy(state, now, seed, change),
         // This predicts its deployment. The engine records the release itself.
         Command::StartRelease(proposal) => return deploy(state, now, seed, &proposal.change()),
+        // These depend on the cluster's state, so the engine decides them.
+        Command::StartOperation(_) | Command::CancelOperation(_) => Vec::new(),
         Command::Adopt(adoption) => return adopt(state, now, seed, adoption),
         Command::Rollback(id) => {
             let decision = reverse(state, now, seed, running(id)?, true, Outcome::RolledBack)?;

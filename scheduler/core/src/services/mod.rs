@@ -76,7 +76,7 @@ pub(crate) use sidecars::network_owner;
 pub use stateful::{DataHold, resize_obstacle};
 pub(crate) use stateful::{is_discarded, is_unfenced, keep_writers, return_order};
 pub use status::{Forecast, Status, forecast, status};
-pub(crate) use stop::withdrawal;
+pub(crate) use stop::{evacuation, withdrawal};
 pub use survey::{Condition, condition, is_in_contact};
 pub(crate) use versions::current_failure;
 pub(crate) use versions::launched_version;

@@ -7,7 +7,9 @@ use statemachine::Time;
 
 use super::command::Rejection;
 use crate::event::Event;
+use crate::host::View;
 use crate::model::{Instance, Path, Service, State, StopCause, Stopping, Uuid};
+use crate::placement::evacuation_of;
 
 pub(super) fn find<'a>(state: &'a State, id: &Path) -> Result<&'a Arc<Service>, Rejection> {
     state.service(id).ok_or_else(|| Rejection::NotFound(format!("service {id}")))
@@ -53,4 +55,13 @@ pub(crate) fn withdrawal(
     let kill_at = instance.stopping.map_or(now.after_ms(delay_ms), |it| it.kill_at);
     let stopping = Stopping::new(cause, kill_at);
     Event::InstanceWithdrawn { service: service.id.clone(), instance: instance.id, stopping }
+}
+
+/// Withdraws an instance that must leave its agent, with the drain or the maintenance that causes that.
+pub(crate) fn evacuation(view: View<'_>, service: &Service, instance: &Instance) -> Event {
+    let mut event = withdrawal(service, instance, StopCause::Evacuated, view.now);
+    if let Event::InstanceWithdrawn { stopping, .. } = &mut event {
+        stopping.evacuation = evacuation_of(view, instance.agent);
+    }
+    event
 }

@@ -20,6 +20,8 @@ mod lifecycle;
 mod lost_transfers;
 mod mount_spellings;
 mod notices;
+mod operations;
+mod operations_generated;
 mod placement;
 mod preemption;
 mod preparation;

@@ -20,6 +20,7 @@ mod name;
 pub mod recovery;
 pub(crate) mod rehearsal;
 mod resize;
+pub mod restorable;
 mod restore;
 pub(crate) mod targets;
 pub mod transfers;

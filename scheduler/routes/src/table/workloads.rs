@@ -1,12 +1,12 @@
 //! The routes of services, jobs and what belongs to them.
 
 use platform_state::secrets::{FILE_BYTES_MAX, VALUE_BYTES_MAX};
-use protocol::access::Action::{TeardownFrameworks, UpdateQuotas};
+use protocol::access::Action::{DrainAgents, TeardownFrameworks, UpdateQuotas};
 use serde_json::Value;
 
 use crate::endpoint::Raw;
 use crate::route::LARGE;
-use crate::route::Permission::{Administrator, Member, ObjectAcl};
+use crate::route::Permission::{Acl, Administrator, Member, ObjectAcl};
 #[allow(clippy::wildcard_imports, reason = "the table names nearly all of them")]
 use crate::types::*;
 
@@ -101,6 +101,17 @@ routes! {
     ROLL_BACK_DEPLOYMENT = POST "deployments/{id}/rollback", () => Started | Plan, Member, LARGE, Replayed;
     /// List what a drain of an agent stops and waits for
     DRAIN = GET "drains/{agent}", () => Drain, Member, LARGE, Safe;
+    /// Move an agent's volumes and services away, and drain it
+    START_DRAIN = POST "drains/{agent}" [plan], StartDrain => StartedOperation | OperationPlan, Acl(DrainAgents), LARGE, Replayed;
+
+    /// List the running operations and releases, and with `all` the ended ones too
+    OPERATIONS = GET "operations" [all], () => Operations, Member, LARGE, Safe;
+    /// Show an operation with its plan and its waits
+    OPERATION = GET "operations/{id}", () => Operation, Member, LARGE, Safe;
+    /// End an operation, and undo what its kind can undo
+    CANCEL_OPERATION = POST "operations/{id}/cancel", () => () | Plan, Member, LARGE, Replayed;
+    /// Back up volumes or the whole cluster
+    START_BACKUP = POST "backups" [plan], StartBackup => StartedOperation | OperationPlan, Member, LARGE, Replayed;
 
     /// List the runs of a job
     RUNS = GET "jobs/{name}/runs" [after], () => Runs, Member, LARGE, Safe;

@@ -16,6 +16,10 @@ body! {
     /// The services and jobs on an agent, whether it is draining or not, in the order in which a drain stops them.
     pub struct Drain {
         pub workloads: Vec<DrainedWorkload>,
+        /// The id of the operation that is draining it, unless `DRAIN_AGENT` has started the drain.
+        pub operation: Option<String>,
+        /// What its running drain waits for.
+        pub waits: Vec<super::operations::OperationWait>,
     }
 
     pub struct DrainedWorkload {

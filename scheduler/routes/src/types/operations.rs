@@ -1,9 +1,92 @@
 //! Operations, their plans, and the requests that start them.
 
+/// The options of a drain.
+#[derive(
+    Clone, Copy, Debug, Default, serde::Serialize, serde::Deserialize, schemars::JsonSchema,
+)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+pub struct StartDrain {
+    /// Whether volumes stay, and the services that cannot run elsewhere are stopped.
+    pub stop_services: bool,
+    /// Whether the volume of a Mesos framework, which cannot move, rejects the drain.
+    pub leave_no_volume: bool,
+    /// Limits the wait for replacements and jobs, and each task's grace period. It implies `stopServices`.
+    pub max_grace_period_ms: Option<u64>,
+    /// Whether the agent is marked gone once it is drained.
+    pub mark_gone: bool,
+}
+
+/// What to back up.
+#[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+pub struct StartBackup {
+    /// A service or group. Without it, all volumes and the cluster.
+    pub path: Option<String>,
+}
+
+words! {
+    OperationState {
+        Running = "running",
+        Succeeded = "succeeded",
+        Failed = "failed",
+        Cancelled = "cancelled",
+        Superseded = "superseded",
+    }
+}
+
 body! {
+    pub struct Operations {
+        /// Newest first, and without their plans, waits and completed parts.
+        pub operations: Vec<Operation>,
+    }
+
+    pub struct Operation {
+        /// A number, or `PROJECT@NUMBER` for a release.
+        pub id: String,
+        /// Such as `up`, `rollback`, `drain` or `backup`.
+        pub kind: String,
+        /// A hostname, the id of a service or group, or `cluster`.
+        pub target: String,
+        pub state: OperationState,
+        /// Each kind has its own stages. Null once it has ended.
+        pub stage: Option<String>,
+        pub author: Option<String>,
+        /// The reason that its author gave.
+        pub reason: Option<String>,
+        pub requested_at: String,
+        pub ended_at: Option<String>,
+        /// Why it has not succeeded.
+        pub cause: Option<String>,
+        /// Null for a release.
+        pub plan: Option<OperationPlan>,
+        pub waits: Vec<OperationWait>,
+        /// One line for each part that is complete.
+        pub done: Vec<String>,
+    }
+
+    /// What an operation stops, and which data it changes.
+    pub struct OperationPlan {
+        /// A request with this value as its parameter `plan` is rejected if the disruptive effects have changed.
+        pub digest: String,
+        /// Those that the principal may view.
+        pub effects: Vec<PlannedEffect>,
+    }
+
     pub struct PlannedEffect {
         pub text: String,
         /// Whether it interrupts work, or moves or changes data.
         pub disruptive: bool,
+    }
+
+    /// One reason why an operation has not reached its next stage.
+    pub struct OperationWait {
+        /// Its kind, such as `placement`. Clients must accept unknown codes.
+        pub code: String,
+        pub text: String,
+    }
+
+    /// The operation that does the requested work.
+    pub struct StartedOperation {
+        pub operation: String,
     }
 }

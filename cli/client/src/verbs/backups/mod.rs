@@ -1,10 +1,8 @@
 //! The commands for backups to a repository, for restores of volumes, and for their moves.
 
 mod copies;
-pub(super) mod drain;
 mod drills;
 pub(super) mod extract;
-mod now;
 mod report;
 pub mod restore;
 pub mod secrets;
@@ -18,10 +16,10 @@ use std::time::Duration;
 use anyhow::Context;
 use backup::api::{self, Overview, Selection, Settings};
 use clap::{Args, Subcommand};
+use routes::types::StartBackup;
 
-use self::now::back_up;
 use self::secrets::KeyFlag;
-use super::Masters;
+use super::{Masters, operation};
 use crate::client::Leader;
 use crate::say::say;
 use crate::table;
@@ -35,7 +33,13 @@ pub(super) enum Verb {
     /// Take no further backups. Those that exist can still be restored
     Disable(Masters),
     /// Back up the cluster and all volumes, or the volumes of a service or project, and wait for the result
-    Now(Scope),
+    Now {
+        #[command(flatten)]
+        scope: Scope,
+        /// List what would be saved and left out, and change nothing
+        #[arg(long)]
+        dry_run: bool,
+    },
     /// Show the latest backup of everything, and the moves and restores. Exit with 1 if a backup is overdue, or a drill has failed
     Status(Scope),
     /// List the backups of volumes
@@ -158,7 +162,7 @@ impl Verb {
                 say("no restore awaits confirmation now, so new volumes can be created");
                 Ok(())
             }
-            Self::Now(it) => it.back_up().await.context("cannot back up"),
+            Self::Now { scope, dry_run } => scope.back_up(dry_run).await.context("cannot back up"),
             Self::Status(it) => {
                 report::print(&it.status().await.context("cannot read the backups")?, json)
             }
@@ -209,10 +213,14 @@ pub async fn read(leader: &Leader, path: Option<&str>) -> anyhow::Result<Overvie
 }
 
 impl Scope {
-    async fn back_up(self) -> anyhow::Result<()> {
+    async fn back_up(self, is_dry_run: bool) -> anyhow::Result<()> {
         let leader = self.masters.leader();
         Box::pin(unkept::warn(&leader, self.path.as_deref())).await?;
-        back_up(&leader, self.path).await
+        let submission = routes::START_BACKUP.with(&StartBackup { path: self.path });
+        if is_dry_run {
+            return operation::dry_run(&leader, submission).await;
+        }
+        operation::follow(&leader, &leader.call(submission).await?.operation, None).await
     }
 
     async fn list(self) -> anyhow::Result<Vec<api::Backup>> {

@@ -5,13 +5,13 @@ use anyhow::bail;
 use crate::client::Leader;
 use crate::say::say;
 
-/// Describes what a copy of the volumes below a path, or on a host, would lack.
-async fn find(leader: &Leader, path: &str, host: Option<&str>) -> anyhow::Result<Option<String>> {
+/// Describes what a copy of the volumes below a path would lack.
+async fn find(leader: &Leader, path: &str) -> anyhow::Result<Option<String>> {
     let prefix = format!("/{}/", path.trim_matches('/'));
     let mut services = leader.call(routes::SERVICES).await?.services;
     services.retain(|it| {
         (prefix == "//" || format!("{}/", it.id).starts_with(&prefix))
-            && it.unkept_hosts.iter().any(|it| host.is_none_or(|host| it == host))
+            && !it.unkept_hosts.is_empty()
     });
     let names = services.iter().map(|it| format!("{} on {}", it.id, it.unkept_hosts.join(" and ")));
     Ok(names.reduce(|all, it| format!("{all}, {it}")).map(|names| {
@@ -23,7 +23,7 @@ async fn find(leader: &Leader, path: &str, host: Option<&str>) -> anyhow::Result
 
 /// Warns of what the backups below a path omit.
 pub(super) async fn warn(leader: &Leader, path: Option<&str>) -> anyhow::Result<()> {
-    if let Some(lacking) = find(leader, path.unwrap_or_default(), None).await? {
+    if let Some(lacking) = find(leader, path.unwrap_or_default()).await? {
         say(&format!("warning: backups lack {lacking}"));
     }
     Ok(())
@@ -31,12 +31,6 @@ pub(super) async fn warn(leader: &Leader, path: Option<&str>) -> anyhow::Result<
 
 /// Fails if the snapshot of a group would be incomplete.
 pub(in crate::verbs) async fn check_group(leader: &Leader, group: &str) -> anyhow::Result<()> {
-    let Some(lacking) = find(leader, group, None).await? else { return Ok(()) };
+    let Some(lacking) = find(leader, group).await? else { return Ok(()) };
     bail!("cannot take the snapshot: it would lack {lacking}")
-}
-
-/// Fails if draining a host could delete data.
-pub(super) async fn check_host(leader: &Leader, host: &str) -> anyhow::Result<()> {
-    let Some(lacking) = find(leader, "", Some(host)).await? else { return Ok(()) };
-    bail!("it would delete {lacking}. `mesolith agent drain` stops them without their volumes")
 }

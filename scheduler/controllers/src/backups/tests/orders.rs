@@ -1,7 +1,8 @@
 //! Backups that are due, stalled, cancelled or saved.
 
+use scheduler_core::volumes::restorable::saved_times;
+
 use super::*;
-use crate::backups::saved_times;
 
 #[test]
 fn the_backup_of_a_silent_or_stalled_agent_fails() {

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use super::gone::mark_agent_gone;
 use crate::commands::draft::{Decide, Draft, Reply};
 use crate::events::agent::drain::{AgentDrained, AgentDraining};
+use crate::model::agent::Agent;
 use crate::model::agent::lifecycle::Drain;
 use crate::model::state::State;
 use crate::model::task::Task;
@@ -31,9 +32,9 @@ pub struct DrainAgent {
     pub mark_gone: bool,
 }
 
-impl Decide for DrainAgent {
-    fn decide(&self, draft: &mut Draft<'_>) -> Result<Reply, Rejection> {
-        let state = draft.state();
+impl DrainAgent {
+    /// Returns the agent, if it can be drained.
+    pub fn check<'a>(&self, state: &'a State) -> Result<&'a Agent, Rejection> {
         let Some(agent) = state.agents.get(&self.agent) else {
             return Err(Rejection::AgentUnknown(state.agent_text(self.agent).into()));
         };
@@ -50,6 +51,13 @@ impl Decide for DrainAgent {
             );
             return Err(Rejection::Invalid(reason.into()));
         }
+        Ok(agent)
+    }
+}
+
+impl Decide for DrainAgent {
+    fn decide(&self, draft: &mut Draft<'_>) -> Result<Reply, Rejection> {
+        let agent = self.check(draft.state())?;
         let runs = agent.drain.as_ref().filter(|drain| drain.runs());
         let same = |drain: &Drain| {
             (drain.max_grace_ns, drain.mark_gone) == (self.max_grace_ns, self.mark_gone)

@@ -7,6 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use platform_state::backups::{Backup, Content, State};
 use statemachine::Time;
 
+/// Why a volume's backup does not count as saved. Only administrators may see the cause of that failure.
+pub const JOURNAL_FAILED: &str = "its data is stored, but the cluster's backup has failed, so `init --restore` would leave it \
+                              out; `mesolith backup status` shows an administrator the cause";
+
 /// Iterates over the backups of volumes, each with whether the saved journal suffices for it.
 ///
 /// A restore finds a backup by its description, if the journal has the volumes and their release. It finds one without a
@@ -35,7 +39,7 @@ fn assess(state: &State) -> impl Iterator<Item = (&Backup, bool)> {
 }
 
 /// Lists the backups that a restore of the cluster would leave out until the journal is saved again.
-pub(super) fn awaiting_journal(state: &State) -> Vec<&Backup> {
+pub fn awaiting_journal(state: &State) -> Vec<&Backup> {
     assess(state).filter_map(|(backup, is_saved)| (!is_saved).then_some(backup)).collect()
 }
 

@@ -1,0 +1,143 @@
+//! Records the stages of operations, and performs their actions.
+
+use statemachine::{Principal, Time};
+
+use super::Step;
+use crate::event::Event;
+use crate::host::Requester;
+use crate::model::operations::{Id, Submission, Verdict};
+use crate::model::{Reply, State};
+use crate::operations::{self, Action, Context, Next};
+use crate::services::Rejection;
+
+/// The interval at which running operations are reconsidered without an event.
+const INTERVAL_MS: u64 = 1000;
+
+/// When the running operations are reconsidered next.
+#[derive(Debug, Default)]
+pub(super) struct Review {
+    /// Whether the state has changed since the last review.
+    is_needed: bool,
+    /// The time of the last review that has left operations running.
+    at: Option<Time>,
+}
+
+impl Review {
+    pub(super) fn of(state: &State) -> Self {
+        Self { is_needed: !state.operations.running.is_empty(), at: None }
+    }
+
+    pub(super) fn is_due(&self, now: Time) -> bool {
+        self.is_needed || self.at.is_some_and(|at| at.0.abs_diff(now.0) >= INTERVAL_MS)
+    }
+
+    pub(super) fn next_timer(&self) -> Option<Time> {
+        self.at.map(|at| at.after_ms(INTERVAL_MS))
+    }
+
+    /// Notes a scheduler event. Those of a job's single tasks are too frequent, and conclude no stage.
+    pub(super) fn note(&mut self, event: &Event) {
+        self.is_needed |= match event {
+            Event::OperationStarted { .. } => true,
+            Event::AttemptLaunched { .. }
+            | Event::AttemptEnded { .. }
+            | Event::TaskSlotAdvanced { .. } => false,
+            _ => self.at.is_some(),
+        };
+    }
+
+    pub(super) fn note_cluster_event(&mut self, event: &statemachine::Event) {
+        use statemachine::Event::{AgentDrained, AgentGone, AgentReactivated};
+        self.is_needed |= self.at.is_some()
+            && matches!(event, AgentDrained(_) | AgentReactivated(_) | AgentGone(_));
+    }
+}
+
+impl Step<'_> {
+    /// Records an operation, and takes its first step in the entry of its request.
+    pub(super) fn start_operation(
+        &mut self,
+        submission: &Submission,
+        author: Option<&Principal>,
+    ) -> Result<Reply, Rejection> {
+        let (view, requester) = (self.host.view(), self.requester(author));
+        let (number, actions) = operations::start(
+            (&self.scheduler.state, view),
+            submission,
+            requester.clone(),
+            self.scheduler.restored_at(view.cluster),
+        )?;
+        self.perform(actions, &requester)?;
+        self.advance_operation(number);
+        Ok(Reply::Operation(number))
+    }
+
+    pub(super) fn cancel_operation(
+        &mut self,
+        id: &Id,
+        author: Option<&Principal>,
+    ) -> Result<Reply, Rejection> {
+        let (seed, view) = (self.host.random(), self.host.view());
+        let actions = operations::cancel((&self.scheduler.state, view), seed, id, author)?;
+        self.perform(actions, &self.requester(author)).map(|()| Reply::Done)
+    }
+
+    fn requester(&self, author: Option<&Principal>) -> Requester {
+        Requester { principal: author.cloned(), reason: self.host.reason() }
+    }
+
+    /// Takes one step of each running operation that can. Each step makes another review due.
+    pub(super) fn review_operations(&mut self) {
+        let running = self.scheduler.state.operations.running.clone();
+        let at = (!running.is_empty()).then(|| self.now());
+        self.scheduler.agenda.operations = Review { is_needed: false, at };
+        for number in running.keys() {
+            self.advance_operation(*number);
+        }
+    }
+
+    fn advance_operation(&mut self, number: u64) {
+        let Some(operation) = self.scheduler.state.operations.running.get(&number).cloned() else {
+            return;
+        };
+        let (seed, view, state) = (self.host.random(), self.host.view(), &self.scheduler.state);
+        let context = Context { state, view, seed, operation: &operation };
+        let Some(step) = operations::next(context, self.scheduler.restored_at(view.cluster)) else {
+            return;
+        };
+        let requester =
+            Requester { principal: operation.author.clone(), reason: operation.reason.clone() };
+        let next = match self.perform(step.actions, &requester) {
+            Ok(()) => step.next,
+            Err(cause) => Next::End(Verdict::Failed(cause.to_string().into())),
+        };
+        let target = operation.target.clone();
+        match next {
+            Next::Stage(work) if work == operation.work => {}
+            Next::Stage(work) => self.record(&Event::OperationAdvanced { number, target, work }),
+            Next::End(verdict) => self.record(&Event::OperationEnded { number, target, verdict }),
+        }
+    }
+
+    fn perform(&mut self, actions: Vec<Action>, requester: &Requester) -> Result<(), Rejection> {
+        let author = requester.principal.as_ref();
+        for action in actions {
+            match action {
+                Action::Services(command) => {
+                    self.scheduler.decide_as(self.host, &command, author)?;
+                }
+                Action::Cluster(command) => {
+                    let called = self.host.call_for(*command, requester.clone());
+                    let (_, events) =
+                        called.map_err(|cause| Rejection::Conflict(cause.to_string()))?;
+                    self.scheduler.observe(self.host.view().cluster, &events);
+                }
+                Action::Record(event) => {
+                    let authored = author.and_then(|author| event.authored_by(author));
+                    self.record(&authored.unwrap_or(*event));
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,142 @@
+//! The plan of an operation, and its wording.
+
+use std::fmt;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::eviction::Workload;
+use crate::model::id::Path;
+use crate::model::job::JobName;
+
+/// Everything that an operation stops, and all data that it changes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Plan {
+    pub effects: Vec<Effect>,
+}
+
+/// One consequence of an operation. A volume is named as [`describe`](platform_state::backups::Volume::describe) does.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Effect {
+    /// The service has no instance until the agent returns.
+    Offline(Path),
+    /// The service has fewer instances until the agent returns.
+    Reduced(Path),
+    /// Instances of the service stop before their replacements start.
+    Restarted(Path),
+    /// Instances of the service stop once their replacements are healthy.
+    Replaced(Path),
+    /// The instance of a per-agent service stops after all other tasks.
+    StoppedLast(Path),
+    /// The running tasks of the job may finish.
+    JobAwaited(JobName),
+    /// The running tasks of the job are killed unless they finish within the maximum grace period.
+    JobInterrupted(JobName),
+    /// The tasks of other frameworks are killed.
+    TasksKilled,
+    VolumeMoved(Arc<str>),
+    /// The volume stays on an agent that runs nothing.
+    VolumeLeft(Arc<str>),
+    VolumeDestroyed(Arc<str>),
+    /// The agent is marked gone.
+    AgentRemoved,
+    /// This many volumes get a new backup.
+    VolumesSaved(usize),
+    /// The journal, the keys and the pushed images get a new backup.
+    ClusterSaved,
+    /// No backup has the files at this path in the containers of a workload.
+    Unsaved {
+        workload: Workload,
+        path: Arc<str>,
+        cause: Arc<str>,
+        is_at_risk: bool,
+    },
+}
+
+impl Plan {
+    /// Identifies the disruptive effects. The others can change between a dry run and its confirmation.
+    pub fn digest(&self) -> String {
+        let disruptive: Vec<&Effect> = self.disruptive().collect();
+        let bytes = rmp_serde::to_vec_named(&disruptive).unwrap_or_default();
+        blake3::hash(&bytes).to_hex()[..16].to_owned()
+    }
+
+    /// Iterates over the effects that a client must confirm.
+    pub fn disruptive(&self) -> impl Iterator<Item = &Effect> {
+        self.effects.iter().filter(|effect| effect.is_disruptive())
+    }
+}
+
+impl Effect {
+    /// Returns whether it interrupts work, or moves or changes data.
+    pub fn is_disruptive(&self) -> bool {
+        !matches!(
+            self,
+            Self::Replaced(_)
+                | Self::StoppedLast(_)
+                | Self::JobAwaited(_)
+                | Self::VolumesSaved(_)
+                | Self::ClusterSaved
+                | Self::Unsaved { .. }
+        )
+    }
+
+    /// Returns the service or job that it names.
+    pub fn workload(&self) -> Option<Workload> {
+        match self {
+            Self::Offline(id)
+            | Self::Reduced(id)
+            | Self::Restarted(id)
+            | Self::Replaced(id)
+            | Self::StoppedLast(id) => Some(Workload::Service(id.clone())),
+            Self::JobAwaited(name) | Self::JobInterrupted(name) => {
+                Some(Workload::Job(name.clone()))
+            }
+            Self::Unsaved { workload, .. } => Some(workload.clone()),
+            _ => None,
+        }
+    }
+
+    /// Returns the volume that it names.
+    pub fn volume(&self) -> Option<&str> {
+        match self {
+            Self::VolumeMoved(volume)
+            | Self::VolumeLeft(volume)
+            | Self::VolumeDestroyed(volume) => Some(volume),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for Effect {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Offline(id) => write!(f, "{id} goes offline until the agent is reactivated"),
+            Self::Reduced(id) => {
+                write!(f, "{id} runs with fewer instances until the agent is reactivated")
+            }
+            Self::Restarted(id) => write!(f, "{id} stops, and then starts on another host"),
+            Self::Replaced(id) => write!(f, "{id} starts on another host before it stops"),
+            Self::StoppedLast(id) => {
+                write!(f, "{id} stops its per-agent instance after all other tasks")
+            }
+            Self::JobAwaited(name) => write!(f, "job {name} may finish its running tasks"),
+            Self::JobInterrupted(name) => {
+                write!(f, "job {name} is interrupted unless it finishes within the grace period")
+            }
+            Self::TasksKilled => f.write_str("any tasks of Mesos frameworks are killed"),
+            Self::VolumeMoved(volume) => write!(f, "volume {volume} moves to another host"),
+            Self::VolumeLeft(volume) => write!(f, "volume {volume} stays on the host"),
+            Self::VolumeDestroyed(volume) => write!(f, "volume {volume} is destroyed"),
+            Self::AgentRemoved => f.write_str("the agent is removed permanently"),
+            Self::VolumesSaved(count) => write!(f, "{count} volume(s) get a new backup"),
+            Self::ClusterSaved => f.write_str("the cluster's state gets a new backup"),
+            Self::Unsaved { workload: Workload::Service(id), path, cause, .. } => {
+                write!(f, "{id}: {path} is not saved: {cause}")
+            }
+            Self::Unsaved { workload, path, cause, .. } => {
+                write!(f, "{workload}: {path} is not saved: {cause}")
+            }
+        }
+    }
+}

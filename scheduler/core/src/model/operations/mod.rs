@@ -1,0 +1,165 @@
+//! Operations: the changes that take several stages, which the leader carries out and judges.
+
+mod effect;
+mod work;
+
+use std::fmt;
+use std::str::FromStr;
+use std::sync::Arc;
+
+use imbl::{OrdMap, Vector};
+use serde::{Deserialize, Serialize};
+use statemachine::{AgentId, Principal, Time};
+
+pub use self::effect::{Effect, Plan};
+pub use self::work::{Backup, Drain, DrainOptions, DrainStage, Work};
+use super::id::Path;
+
+/// The number of ended operations that are retained.
+pub const ENDED_OPERATIONS_MAX: usize = 500;
+
+/// One change that the leader carries out.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Operation {
+    pub number: u64,
+    pub at: Time,
+    pub author: Option<Principal>,
+    /// The reason that its author gave.
+    pub reason: Option<Arc<str>>,
+    pub target: Target,
+    pub plan: Arc<Plan>,
+    pub work: Work,
+    /// When it reached its current stage, or ended.
+    pub since: Time,
+    /// When the journal had last resumed from a backup at its start.
+    pub restored_at: Option<Time>,
+    pub verdict: Option<Verdict>,
+}
+
+/// What an operation changes. That decides which principals may view and cancel it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Target {
+    Cluster,
+    Agent {
+        id: AgentId,
+        hostname: Arc<str>,
+    },
+    /// A service, a project or another group.
+    Path(Path),
+}
+
+/// How an operation has ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Verdict {
+    Succeeded,
+    Failed(Arc<str>),
+    Cancelled(Arc<str>),
+    /// The operation with this number has replaced it.
+    Superseded(u64),
+}
+
+/// Names an operation as `NUMBER`, or a release as `PROJECT@NUMBER`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Id {
+    Number(u64),
+    Release(Path, u64),
+}
+
+/// The request for an operation.
+#[derive(Clone, Debug)]
+pub struct Submission {
+    /// The work in its first stage.
+    pub work: Work,
+    /// The [digest](Plan::digest) of the plan that the client has confirmed.
+    pub digest: Option<Arc<str>>,
+}
+
+/// The running and the retained operations.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Operations {
+    pub running: OrdMap<u64, Arc<Operation>>,
+    /// In the order in which they have ended.
+    pub ended: Vector<Arc<Operation>>,
+    /// The number of the latest operation.
+    pub latest: u64,
+}
+
+impl Operation {
+    pub fn ended_at(&self) -> Option<Time> {
+        self.verdict.as_ref().map(|_| self.since)
+    }
+}
+
+impl Operations {
+    /// Returns whether no operation was ever started.
+    pub fn is_empty(&self) -> bool {
+        self.latest == 0
+    }
+
+    /// Finds a running or retained operation.
+    pub fn get(&self, number: u64) -> Option<&Arc<Operation>> {
+        self.running.get(&number).or_else(|| self.ended.iter().rev().find(|it| it.number == number))
+    }
+
+    /// Returns the running drain of an agent.
+    pub fn drain_of(&self, agent: AgentId) -> Option<(&Operation, &Drain)> {
+        self.running.values().find_map(|operation| match &operation.work {
+            Work::Drain(drain) if drain.agent == agent => Some((&**operation, drain)),
+            _ => None,
+        })
+    }
+}
+
+impl Verdict {
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Succeeded => "succeeded",
+            Self::Failed(_) => "failed",
+            Self::Cancelled(_) => "cancelled",
+            Self::Superseded(_) => "superseded",
+        }
+    }
+
+    /// Describes why the operation has not succeeded.
+    pub fn cause(&self) -> Option<String> {
+        match self {
+            Self::Succeeded => None,
+            Self::Failed(cause) | Self::Cancelled(cause) => Some(cause.to_string()),
+            Self::Superseded(number) => Some(format!("operation {number} has replaced it")),
+        }
+    }
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Cluster => "cluster",
+            Self::Agent { hostname, .. } => hostname,
+            Self::Path(path) => path.as_str(),
+        })
+    }
+}
+
+impl fmt::Display for Id {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Number(number) => write!(f, "{number}"),
+            Self::Release(project, number) => {
+                write!(f, "{}@{number}", project.as_str().trim_start_matches('/'))
+            }
+        }
+    }
+}
+
+impl FromStr for Id {
+    type Err = ();
+
+    fn from_str(text: &str) -> Result<Self, ()> {
+        Ok(match text.rsplit_once('@') {
+            Some((project, number)) => {
+                Self::Release(project.parse().map_err(drop)?, number.parse().map_err(drop)?)
+            }
+            None => Self::Number(text.parse().map_err(drop)?),
+        })
+    }
+}

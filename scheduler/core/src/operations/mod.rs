@@ -1,0 +1,63 @@
+//! Operations: the leader takes each through its stages, from the state alone. Each stage is journaled together with the
+//! work that it starts, so neither the client nor the leader must stay.
+//!
+//! A kind of operation is a variant of [`Work`], and a module that implements `Driver` for it.
+
+mod backup;
+mod drain;
+mod driver;
+mod request;
+mod wait;
+
+pub use self::drain::draining_waits;
+pub(crate) use self::driver::{Action, Context, Next};
+use self::driver::{Driver, Move};
+pub use self::request::{Admitted, admit, cancel_release};
+pub(crate) use self::request::{cancel, start};
+pub use self::wait::{Done, Wait};
+use crate::host::View;
+use crate::model::State;
+use crate::model::operations::{Operation, Verdict, Work};
+
+impl Work {
+    fn driver(&self) -> &dyn Driver {
+        match self {
+            Self::Drain(drain) => drain,
+            Self::Backup(backup) => backup,
+        }
+    }
+
+    /// Returns the name of its kind.
+    pub fn kind(&self) -> &'static str {
+        self.driver().kind()
+    }
+
+    /// Returns the name of its stage.
+    pub fn stage(&self) -> &'static str {
+        self.driver().stage()
+    }
+}
+
+/// Returns what a running operation does now, if anything.
+pub(crate) fn next(context: Context<'_>, restored_at: Option<statemachine::Time>) -> Option<Move> {
+    // The lost part of the journal may have completed it, and the volumes may have later writes.
+    if context.operation.restored_at != restored_at {
+        let cause = "the masters were restored from a backup";
+        return Some(Move::end(Verdict::Cancelled(cause.into())));
+    }
+    let next = context.operation.work.driver().next(context);
+    next.unwrap_or_else(|cause| Some(Move::end(Verdict::Failed(cause.to_string().into()))))
+}
+
+/// Lists what an operation waits for.
+pub fn waits(state: &State, view: View<'_>, operation: &Operation) -> Vec<Wait> {
+    if operation.verdict.is_some() {
+        return Vec::new();
+    }
+    operation.work.driver().waits(Context { state, view, seed: 0, operation })
+}
+
+/// Lists the parts of an operation that are complete.
+pub fn done(state: &State, view: View<'_>, operation: &Operation) -> Vec<Done> {
+    operation.work.driver().done(Context { state, view, seed: 0, operation })
+}

@@ -1,0 +1,150 @@
+//! Decides the requests that start and cancel operations.
+
+use std::sync::Arc;
+
+use statemachine::cluster::FeatureLevel;
+use statemachine::{Principal, Time};
+
+use super::driver::{Action, Context};
+use crate::event::Event;
+use crate::host::{Requester, View};
+use crate::model::operations::{Id, Operation, Plan, Submission, Target, Verdict, Work};
+use crate::model::releases::Stage;
+use crate::model::{Path, State};
+use crate::services::{Command, Rejection};
+
+/// The maximum number of running operations with one target.
+const RUNNING_MAX: usize = 8;
+
+/// A submission that has passed all checks.
+#[derive(Debug)]
+pub struct Admitted {
+    pub target: Target,
+    pub plan: Plan,
+    pub(super) work: Work,
+    pub(super) earlier: Earlier,
+}
+
+/// What a submission means for a running operation, which is named by its number.
+#[derive(Debug)]
+pub(super) enum Earlier {
+    Unaffected,
+    /// It already does this work, so the submission starts nothing.
+    Joined(u64),
+    /// It ends with these actions.
+    Superseded(u64, Vec<Action>),
+}
+
+/// Validates a submission without changing anything, so a dry run uses it too.
+pub fn admit(
+    state: &State,
+    view: View<'_>,
+    submission: &Submission,
+) -> Result<Admitted, Rejection> {
+    if view.cluster.cluster.feature_level < FeatureLevel::SAFE_DEFAULTS {
+        return Err(Rejection::Conflict(format!(
+            "a {} needs feature level {}; finish the upgrade of the masters, or use the CLI of 0.5.0 until then",
+            submission.work.kind(),
+            FeatureLevel::SAFE_DEFAULTS
+        )));
+    }
+    let admitted = submission.work.driver().admit(state, view)?;
+    if submission.digest.as_deref().is_some_and(|digest| digest != admitted.plan.digest()) {
+        let cause = "the plan has changed since the dry run, so nothing was done; review it again";
+        return Err(Rejection::Changed(cause.into()));
+    }
+    let running = state.operations.running.values();
+    if running.filter(|other| other.target == admitted.target).count() >= RUNNING_MAX {
+        return Err(Rejection::Conflict(format!(
+            "{} has {RUNNING_MAX} running operations, which is the limit; see `mesolith operation list`",
+            admitted.target
+        )));
+    }
+    Ok(admitted)
+}
+
+/// Returns the number of a submission's operation, and the actions that start it.
+pub(crate) fn start(
+    (state, view): (&State, View<'_>),
+    submission: &Submission,
+    Requester { principal: author, reason }: Requester,
+    restored_at: Option<Time>,
+) -> Result<(u64, Vec<Action>), Rejection> {
+    let Admitted { target, plan, work, earlier } = admit(state, view, submission)?;
+    let number = state.operations.latest + 1;
+    let mut actions = match earlier {
+        Earlier::Unaffected => Vec::new(),
+        Earlier::Joined(running) => return Ok((running, Vec::new())),
+        Earlier::Superseded(running, mut actions) => {
+            actions.push(ended(running, &target, Verdict::Superseded(number)));
+            actions
+        }
+    };
+    let (at, plan) = (view.now, Arc::new(plan));
+    let operation = Arc::new(Operation {
+        number,
+        at,
+        author,
+        reason,
+        target,
+        plan,
+        work,
+        since: at,
+        restored_at,
+        verdict: None,
+    });
+    actions.push(Action::Record(Box::new(Event::OperationStarted { operation })));
+    Ok((number, actions))
+}
+
+fn ended(number: u64, target: &Target, verdict: Verdict) -> Action {
+    Action::Record(Box::new(Event::OperationEnded { number, target: target.clone(), verdict }))
+}
+
+fn too_late(id: &Id, cause: &str) -> Rejection {
+    Rejection::Conflict(format!("cannot cancel operation {id}: {cause}"))
+}
+
+/// Returns the command that cancels a release. One that is deploying is rolled back.
+pub fn cancel_release(state: &State, project: &Path, number: u64) -> Result<Command, Rejection> {
+    let id = Id::Release(project.clone(), number);
+    let release = state.projects.get(project).and_then(|history| history.get(number));
+    match &release.ok_or_else(|| Rejection::NotFound(format!("operation {id}")))?.stage {
+        Stage::Deploying(deployment) => Ok(Command::Rollback(*deployment)),
+        own if own.is_pending() => Ok(Command::CancelOperation(id)),
+        own if own.is_active() => Err(too_late(&id, "it is replacing the project's data")),
+        _ => Err(too_late(&id, "it has ended")),
+    }
+}
+
+/// Returns the actions that cancel an operation.
+pub(crate) fn cancel(
+    (state, view): (&State, View<'_>),
+    seed: u64,
+    id: &Id,
+    author: Option<&Principal>,
+) -> Result<Vec<Action>, Rejection> {
+    let cause: Arc<str> =
+        author.map_or_else(|| "on request".into(), |name| format!("by {name}").into());
+    match id {
+        Id::Release(project, number) => match cancel_release(state, project, *number)? {
+            Command::CancelOperation(_) => {
+                let event = Event::release_advanced(project, *number, Stage::Cancelled(cause));
+                Ok(vec![Action::Record(Box::new(event))])
+            }
+            _ => Err(too_late(id, "its deployment has just started; repeat the command")),
+        },
+        Id::Number(number) => {
+            let operation = state.operations.get(*number);
+            let operation =
+                operation.ok_or_else(|| Rejection::NotFound(format!("operation {id}")))?;
+            if operation.verdict.is_some() {
+                return Err(too_late(id, "it has ended"));
+            }
+            let context = Context { state, view, seed, operation };
+            let mut actions = operation.work.driver().cancel(context)?;
+            actions.push(ended(*number, &operation.target, Verdict::Cancelled(cause)));
+            Ok(actions)
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! What an operation waits for, and which volumes it has finished.
+
+use std::fmt;
+use std::sync::Arc;
+
+use platform_state::conditions::Code;
+use statemachine::TaskId;
+
+use crate::model::{JobName, Path, Workload};
+use crate::waits;
+
+const REMEDY: &str = "; add capacity, or end the wait with `mesolith agent drain --stop-services`";
+
+/// One reason why an operation has not reached its next stage.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Wait {
+    /// The move or restore with this number, which is in this phase.
+    Transfer { number: u64, volumes: Vec<String>, phase: &'static str },
+    /// A service lacks instances, for this reason if it is not merely starting them.
+    Recovery { service: Path, reason: Option<waits::Wait> },
+    /// This many instances of a service keep running until they are replaced.
+    Replacements { service: Path, count: usize, reason: Option<waits::Wait> },
+    /// This many instances of a service have yet to stop.
+    Instances { service: Path, count: usize },
+    /// This many tasks of a job are running.
+    Job { name: JobName, count: usize },
+    /// This many tasks of other frameworks are being killed.
+    Tasks(usize),
+    /// A framework has not acknowledged the terminal update of a task.
+    Acknowledgement { framework: Arc<str>, task: TaskId },
+    /// The agent with this hostname is not connected.
+    Agent(Arc<str>),
+    /// The backup of a volume, with its [key](platform_state::backups::Volume::key) and its name.
+    Backup { key: String, volume: String },
+    /// The backup of the journal, the keys and the images.
+    ClusterBackup,
+}
+
+/// A part of an operation that is complete. Volumes are named as in an [effect](crate::model::operations::Effect).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Done {
+    Moved { volume: String, host: Arc<str> },
+    Saved { volume: String },
+    ClusterSaved,
+}
+
+impl Wait {
+    /// Returns its kind.
+    pub fn code(&self) -> Code {
+        match self {
+            Self::Transfer { .. } => Code::TRANSFER,
+            Self::Recovery { reason, .. } | Self::Replacements { reason, .. } => {
+                reason.as_ref().map_or(Code::STARTING, waits::Wait::code)
+            }
+            Self::Instances { .. } | Self::Tasks(_) => Code::STOPPING,
+            Self::Job { .. } => Code::RUNNING_JOB,
+            Self::Acknowledgement { .. } => Code::ACKNOWLEDGEMENT,
+            Self::Agent(_) => Code::AGENT_DISCONNECTED,
+            Self::Backup { .. } | Self::ClusterBackup => Code::BACKUP,
+        }
+    }
+
+    /// Returns the service or job that it names.
+    pub fn workload(&self) -> Option<Workload> {
+        match self {
+            Self::Recovery { service, .. }
+            | Self::Replacements { service, .. }
+            | Self::Instances { service, .. } => Some(Workload::Service(service.clone())),
+            Self::Job { name, .. } => Some(Workload::Job(name.clone())),
+            _ => None,
+        }
+    }
+}
+
+/// Formats the reason of a service as a suffix. The remaining launch delay would change the text at every read.
+fn suffix(reason: Option<&waits::Wait>) -> String {
+    match reason {
+        None => String::new(),
+        Some(waits::Wait::Backoff { .. }) => ": backing off after a failure".into(),
+        Some(wait) => format!(": {wait}"),
+    }
+}
+
+impl fmt::Display for Wait {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Transfer { volumes, phase, .. } => write!(f, "{}: {phase}", volumes.join(", ")),
+            Self::Recovery { service, reason } => {
+                write!(f, "waiting for {service} to serve{}", suffix(reason.as_ref()))
+            }
+            Self::Replacements { service, count, reason } => write!(
+                f,
+                "{service}: waits for the replacements of {count} instance(s){}{}",
+                suffix(reason.as_ref()),
+                if matches!(reason, Some(waits::Wait::Placement(..))) { REMEDY } else { "" }
+            ),
+            Self::Instances { service, count } => {
+                write!(f, "{service}: waits for {count} instance(s) to stop")
+            }
+            Self::Job { name, count } => {
+                write!(f, "job {name}: waits for {count} task(s) to finish")
+            }
+            Self::Tasks(count) => {
+                write!(f, "waits for {count} task(s) of Mesos frameworks to stop")
+            }
+            Self::Acknowledgement { framework, task } => write!(
+                f,
+                "waits for framework {framework} to acknowledge the terminal update of task {task}"
+            ),
+            Self::Agent(host) => write!(f, "waits for agent {host} to reconnect"),
+            Self::Backup { volume, .. } => write!(f, "{volume}: waits for its backup"),
+            Self::ClusterBackup => f.write_str("waits for the cluster's backup"),
+        }
+    }
+}
+
+impl fmt::Display for Done {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Moved { volume, host } => write!(f, "{volume} to {host}: done"),
+            Self::Saved { volume } => write!(f, "{volume}: saved"),
+            Self::ClusterSaved => f.write_str("(cluster): saved"),
+        }
+    }
+}
