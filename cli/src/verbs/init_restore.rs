@@ -206,7 +206,7 @@ pub(super) async fn follow(
         .into_iter()
         .filter(|it: &Transfer| it.is_active() || it.at_ms >= since_ms)
         .collect();
-    let started = Started { at_ms: overview.now_ms, transfers, skipped: Vec::new() };
+    let started = Started { at_ms: overview.now_ms, transfers, ..Started::default() };
     restore::announce(&started);
     transfers::follow(leader, &started.transfers).await?;
     let backup::api::Overview { subjects, unrestorable, backups, .. } = read(leader, None).await?;

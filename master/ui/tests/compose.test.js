@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { after, before, test } from "node:test";
-import { Cluster } from "./cluster.js";
+import { Cluster, until } from "./cluster.js";
 import { DESKTOP, launch, visit } from "./page.js";
 
 const FILE = `services:
@@ -117,4 +117,23 @@ test("up and rollback work during an upgrade, and a rejected up leaves no new se
   assert.notDeepEqual(await secrets(), good);
   await compose("rollback");
   assert.deepEqual(await secrets(), good);
+});
+
+test("the dialogs that remove an application and its last service name all that goes", async () => {
+  const problems = [];
+  const { page, see, button, review, confirm } = await visit(browser, "ops", DESKTOP, problems);
+  assert((await post("force=true", { name: "gone", file: "services: {web: {image: a}}" })).status < 300);
+  await page.goto(`http://${cluster.masters[0]}/#/services/gone/web`);
+  await button("Remove").click();
+  await see("all its releases are deleted", "dialog");
+  await button("Cancel").click();
+  await page.goto(`http://${cluster.masters[0]}/#/applications/gone`);
+  await button("Remove application").click();
+  await review({ destroy: "yes" });
+  await see("Type /gone to destroy", "dialog");
+  await review({ destroy: "/gone" });
+  await see("/gone/web stops and is removed", "dialog");
+  await confirm();
+  await until(async () => (await read("operations?all=true")).operations.some((it) => it.kind === "removal" && it.state === "succeeded"));
+  assert.deepEqual([(await read("services?prefix=/gone")).services, problems], [[], []]);
 });

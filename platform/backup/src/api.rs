@@ -119,6 +119,15 @@ pub struct Started {
     pub transfers: Vec<Transfer>,
     /// The volumes that it leaves as they are, each with the cause.
     pub skipped: Vec<String>,
+    /// The id of the operation that carries out a restore.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub operation: Option<String>,
+    /// After the dry run of a restore: what it stops, and which data it replaces.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub effects: Vec<String>,
+    /// A request with this value as its parameter `plan` is rejected if those effects have changed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub digest: Option<String>,
 }
 
 /// The state of the backups, as far as the client may see it.

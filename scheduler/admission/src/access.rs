@@ -6,6 +6,7 @@ use platform_state::namespaces::{prefix_of, prefix_of_job};
 use protocol::access::{Action, runs_as};
 use scheduler_core::model::releases::Release;
 use scheduler_core::model::{JobName, Path, Service, Spec, StopCause};
+use scheduler_core::volumes::Listed;
 use scheduler_core::{Event, jobs, services};
 use statemachine::Principal;
 use statemachine::framework::Framework;
@@ -370,6 +371,25 @@ fn authorize_groups(
     context.permissions.check(Action::RegisterFrameworks, role).map_err(Error::Forbidden)
 }
 
+/// Checks that the ACLs let the principal destroy the volumes of an owner.
+fn authorize_creator(context: Context<'_>, owner: Option<&Principal>) -> Result<(), Error> {
+    let creator = context.creator(owner);
+    [Action::DestroyVolumes, Action::UnreserveResources].into_iter().try_for_each(|action| {
+        context.permissions.check(action, Some(creator)).map_err(Error::Forbidden)
+    })
+}
+
+/// Checks that the principal may destroy a volume once nothing uses it.
+pub fn authorize_destruction(context: Context<'_>, volume: &Listed) -> Result<(), Error> {
+    context.authorize_path(&volume.service)?;
+    if context.permissions.is_operator_of(prefix_of(volume.service.as_str())) {
+        return Ok(());
+    }
+    let role = context.permissions.check(Action::RegisterFrameworks, Some(&volume.role));
+    role.map_err(Error::Forbidden)?;
+    authorize_creator(context, volume.owner.as_ref())
+}
+
 /// Authorizes the events of a decision. The principal must be allowed to run both the current and the new definition
 /// of every service that it affects.
 fn authorize_events(context: Context<'_>, events: &[Event]) -> Result<(), Error> {
@@ -380,11 +400,7 @@ fn authorize_events(context: Context<'_>, events: &[Event]) -> Result<(), Error>
     };
     let operates = |id: &Path| context.permissions.is_operator_of(prefix_of(id.as_str()));
     let may_run = |id: &Path| current(id).map_or(Ok(()), |it| authorize_service(context, id, it));
-    let may_destroy_of = |owner: Option<&Principal>| {
-        let creator = context.creator(owner);
-        check(Action::DestroyVolumes, creator)?;
-        check(Action::UnreserveResources, creator)
-    };
+    let may_destroy_of = |owner: Option<&Principal>| authorize_creator(context, owner);
     let may_destroy = |id: &Path| {
         let service = state.services.get(id).filter(|it| it.current.spec.needs.is_stateful());
         service.filter(|_| !operates(id)).map_or(Ok(()), |it| may_destroy_of(it.owner.as_ref()))

@@ -42,7 +42,9 @@ mod rules;
 pub mod schema;
 pub mod secrets;
 
-pub use access::{authorize, authorize_adoption, authorize_any_change, is_foreign};
+pub use access::{
+    authorize, authorize_adoption, authorize_any_change, authorize_destruction, is_foreign,
+};
 pub use container_model::signal;
 pub use context::{Context, Counts, NetworkMode, Options, TaskAccess, state_name};
 pub use error::{Error, FieldError, Report};

@@ -19,10 +19,11 @@ mod views;
 
 pub use change::{Call, Decided, Prepared, Transaction, conflicted, prepare};
 pub use dispatch::{Api, read};
+pub use handlers::restores;
 pub use handlers::secrets::Upload;
-pub use handlers::undo::data_rollback_period;
 pub use routes::types;
 pub use scheduler_admission::{Attachment, NetworkMode, ReleaseParts, Translation};
 pub use scheduler_admission::{Context, Error, HeldPorts, Options, Request, Response, definition};
 pub use scheduler_admission::{TaskAccess, authorize_any_change, images, permissions};
 pub use scheduler_core::template;
+pub use views::operations::plan as operation_plan;

@@ -3,6 +3,7 @@
 import json
 import random
 import signal
+import subprocess
 import urllib.parse
 from pathlib import Path
 
@@ -114,6 +115,18 @@ def check_updates(project: Project) -> None:
     wait("the old containers to be deleted", lambda: len(replicas(project)) == 3)
 
 
+def check_killed_client(project: Project) -> None:
+    """The leader destroys the volume although the client is killed while the service stops."""
+    shell(project, "blog", "touch /slow")
+    plan = project.run("compose", "down", "-v", "--dry-run", "blog").stdout
+    assert "/shop/blog stops" in plan and "volume /shop/blog-1" in plan and "cache" not in plan, plan
+    with project.start("down", "-v", "blog", stderr=subprocess.PIPE) as client:
+        assert b"/shop/blog stops" in client.stderr.readline()
+        client.kill()
+    latest = json.loads(project.run("operation", "list", "--all", "--json").stdout)[0]
+    assert "deleted the volume 'blog-1" in project.run("operation", "follow", latest["id"]).stderr
+
+
 def check_removal(project: Project) -> None:
     project.write({"more.yaml": FILE + "  orphan: {<<: *common, x-mesolith: {monitor: 0s, withdrawal: 0s, scratch: /data}}\n"})
     project.run("compose", "-f", "more.yaml", "up", "-d", "orphan")
@@ -125,7 +138,7 @@ def check_removal(project: Project) -> None:
     project.run("service", "remove", "shop/web", "--detach")
     assert "waiting for the removal" in project.run("compose", "down", "web").stderr
     assert "shop/web" not in project.run("service", "list").stdout
-    project.run("compose", "down", "-v", "blog")
+    check_killed_client(project)
     assert "`down -v` destroys it" in project.run("compose", "down").stderr
     wait("the containers to be deleted", lambda: not replicas(project) and owners(project) == ["cache-1"])
     assert "data/dump" in project.run("service", "export-volume", "shop", "-").stdout

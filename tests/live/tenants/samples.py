@@ -36,6 +36,8 @@ member   GET    /projects/zebra
 operator POST   /projects/zebra {"images": {"plain": null}}
 operator POST   /projects/zebra {"isolated": true}
 operator DELETE /projects/zebra/preview
+operator POST   /copies/zebra/site {"into": "zebra/web"}
+operator POST   /removals/zebra/site {"volumes": "own"}
 operator POST   /compose {"name": "zebra", "file": "services: {new: {image: plain}}"}
 viewer   GET    /compose/zebra/site
 operator POST   /compose {"name": "site", "namespace": "zebra", "release": 1, "file": "services: {web: {image: plain}}"}

@@ -110,6 +110,17 @@ pub(crate) async fn dry_run(
 /// Prints the plan, the stages and the waits of an operation until it has ended, or has reached the stage `until`.
 /// Any verdict but success is an error.
 pub(crate) async fn follow(leader: &Leader, id: &str, until: Option<&str>) -> anyhow::Result<()> {
+    follow_within(leader, id, until, Duration::MAX).await
+}
+
+/// Like [`follow`], but fails once all waits of the operation have been blocked for `timeout`. The operation continues.
+pub(crate) async fn follow_within(
+    leader: &Leader,
+    id: &str,
+    until: Option<&str>,
+    timeout: Duration,
+) -> anyhow::Result<()> {
+    let mut unblocked_at = Instant::now();
     let leader = leader.clone().with_retry_timeout(OUTAGE_TIMEOUT);
     let (began, mut shown, mut requested_at) = (Instant::now(), BTreeSet::new(), None);
     loop {
@@ -129,6 +140,14 @@ pub(crate) async fn follow(leader: &Leader, id: &str, until: Option<&str>) -> an
             OperationState::Running if until.is_none() || operation.stage.as_deref() != until => {}
             OperationState::Running | OperationState::Succeeded => return Ok(()),
             _ => anyhow::bail!(headline(&operation)),
+        }
+        match operation.waits.first().filter(|_| operation.waits.iter().all(|wait| wait.blocked)) {
+            None => unblocked_at = Instant::now(),
+            Some(wait) => anyhow::ensure!(
+                unblocked_at.elapsed() <= timeout,
+                "operation {id} makes no progress, and keeps waiting: {}; `mesolith operation cancel {id}` ends it",
+                wait.text
+            ),
         }
         tokio::time::sleep((began.elapsed() / 50).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX))
             .await;

@@ -6,14 +6,15 @@ use platform_state::backups::is_any_under;
 use platform_state::restores::Command;
 use scheduler_api::Context;
 use scheduler_api::permissions::{check_change_path, may_view_path};
+use scheduler_api::restores::earliest;
 use scheduler_core::volumes::kept::{Kept, plan_reinstatement, replaced_last};
 use scheduler_core::volumes::units::{Unit, units};
 
-use super::{canonical, start};
+use super::canonical;
+use super::restore::submit;
 use crate::frontends::http::body::ApiError;
 use crate::frontends::http::call::Call;
 use crate::service::backups::conflicts;
-use crate::service::backups::overview::earliest;
 use crate::service::master::Master;
 
 /// The minimum length of the start of an id.
@@ -150,5 +151,5 @@ pub(super) async fn reinstate(
         Ok::<_, ApiError>(transfers)
     };
     let transfers = call.read(plan).await??;
-    start(call, (transfers, Vec::new()), is_dry_run).await
+    submit(call, ((transfers, Vec::new()), None), is_dry_run).await
 }

@@ -176,6 +176,15 @@ async fn start(
     if !is_dry_run && !transfers.is_empty() {
         call.commit(Command::StartTransfers { transfers: transfers.clone() }.into()).await?;
     }
+    Ok(describe(call, (transfers, skipped), is_dry_run))
+}
+
+/// Describes planned transfers, with their numbers if they have started.
+fn describe(
+    call: &Call<'_>,
+    (transfers, skipped): (Vec<Transfer>, Vec<String>),
+    is_dry_run: bool,
+) -> Started {
     let machines = call.master.committed.machines();
     let describe = |planned: &Transfer| {
         let mut started =
@@ -183,11 +192,12 @@ async fn start(
         let number = started.find(|(_, it)| it.volumes == planned.volumes).map_or(0, |it| *it.0);
         overview::transfer(&machines.cluster.state, (number, planned), None)
     };
-    Ok(Started {
+    Started {
         at_ms: call.master.now().0,
         transfers: transfers.iter().map(describe).collect(),
         skipped,
-    })
+        ..Started::default()
+    }
 }
 
 /// Starts one move, so that the members of a replicated database stop one at a time. A running one is returned instead.

@@ -1,25 +1,21 @@
-//! Chooses the backups that a request for a restore means, and starts their transfers.
-
-use std::time::{Duration, UNIX_EPOCH};
+//! Starts the restores of volumes.
 
 use backup::api::{Selection, Started};
-use platform_state::backups::{Phase, Source, Transfer};
 use platform_state::restores::Command;
-use scheduler_api::Context;
-use scheduler_api::permissions::{check_change_path, is_administrator, may_view_path};
-use scheduler_core::volumes::matching::{complete_name, recreated};
-use scheduler_core::volumes::transfers::{plan_restore, plan_return};
+use scheduler_api::permissions::check_change_path;
+use scheduler_api::restores::Plan;
+use scheduler_api::{Context, Error, Transaction as _};
+use scheduler_core::model::operations::{Restore, RestoreStage, Submission, Work};
+use scheduler_core::model::{Path, Reply};
+use scheduler_core::services;
 use scheduler_core::volumes::trials::redirect;
-use scheduler_core::volumes::units::{Unit, units};
-use statemachine::Time;
+use scheduler_core::volumes::units::units;
+use statemachine::cluster::FeatureLevel;
 
-use super::{authorized, canonical, start};
+use super::{authorized, canonical, describe, start};
 use crate::frontends::http::body::ApiError;
 use crate::frontends::http::call::Call;
-use crate::service::backups::overview::earliest;
-
-/// The transfers, and the volumes that stay as they are.
-type Plan = (Vec<Transfer>, Vec<String>);
+use crate::frontends::http::caller;
 
 pub(super) async fn handle(call: &Call<'_>, selection: Selection) -> Result<Started, ApiError> {
     // The plan authorizes the volumes that a name or a snapshot selects.
@@ -42,10 +38,11 @@ pub(super) async fn handle(call: &Call<'_>, selection: Selection) -> Result<Star
         }
     }
     let planned = call.read(move |_, context| plan(context, &path, &selection)).await??;
-    match into.filter(|_| !is_dry_run) {
-        Some(into) => restore_into(call, planned, (from, into)).await,
-        None => start(call, planned, is_dry_run).await,
+    if let Some(into) = into.filter(|_| !is_dry_run) {
+        return restore_into(call, planned, (from, into)).await;
     }
+    let path = from.parse().ok().filter(|_| !from.is_empty());
+    submit(call, (planned, path), is_dry_run).await
 }
 
 async fn restore_into(
@@ -63,63 +60,7 @@ async fn restore_into(
         return Err(ApiError::Unknown(absent.join("; ")));
     }
     skipped.extend(absent);
-    start(call, (transfers, skipped), false).await
-}
-
-fn no_backup(subject: &str, selection: &Selection) -> ApiError {
-    let period = match (selection.before_release, selection.at_ms) {
-        (true, _) => " from the hour before its latest release",
-        (false, Some(_)) => " up to that time",
-        (false, None) => "",
-    };
-    ApiError::Unknown(match &selection.snapshot {
-        Some(id) => format!("no backup {id} can be restored there; see `mesolith backup list`"),
-        None => format!(
-            "{subject} has no backup{period} that can be restored; see `mesolith backup list`"
-        ),
-    })
-}
-
-/// Returns whether a snapshot is the one that a client names. Some versions of restic list only the start of an id.
-pub(super) fn is_named(snapshot: &str, given: &str) -> bool {
-    snapshot == given || given.len() >= 8 && snapshot.starts_with(given)
-}
-
-/// Returns the first and the last time of the backups that the client may mean.
-fn period(
-    context: Context<'_>,
-    path: &str,
-    selection: &Selection,
-) -> Result<(Time, Time), ApiError> {
-    let mut catalog = context.state.platform.backups.catalog.values().rev();
-    let (mut first, mut last) =
-        (earliest(context, path), Time(selection.at_ms.unwrap_or(u64::MAX)));
-    if selection.snapshot.is_some() || path.is_empty() && !is_administrator(context.permissions) {
-        let found = catalog.find_map(|backup| {
-            let mut visible =
-                backup.volumes().iter().filter(|it| may_view_path(context.permissions, &it.owner));
-            let volume = visible
-                .find(|it| selection.volume.as_ref().is_none_or(|name| it.describe() == *name))?;
-            let is_meant =
-                selection.snapshot.as_ref().is_none_or(|id| is_named(&backup.snapshot, id));
-            is_meant.then_some((backup.at, volume))
-        });
-        let (at, volume) = found
-            .ok_or_else(|| no_backup(selection.volume.as_deref().unwrap_or(path), selection))?;
-        first = earliest(context, &volume.owner);
-        if selection.snapshot.is_some() {
-            (first, last) = (first.max(at), last.min(at));
-        }
-    }
-    if selection.before_release {
-        let period = path
-            .parse()
-            .map_or(Ok(None), |group| scheduler_api::data_rollback_period(context, &group))
-            .map_err(|cause| ApiError::Conflict(cause.into()))?
-            .ok_or_else(|| ApiError::Unknown(format!("{path} has no deployment on record")))?;
-        (first, last) = (first.max(*period.start()), *period.end());
-    }
-    Ok((first, last))
+    submit(call, ((transfers, skipped), None), false).await
 }
 
 pub(super) fn plan(
@@ -127,71 +68,48 @@ pub(super) fn plan(
     path: &str,
     selection: &Selection,
 ) -> Result<Plan, ApiError> {
-    let (state, cluster) = (context.state, context.view.cluster);
-    let ((first, last), all) = (period(context, path, selection)?, units(state, cluster));
-    let (mut transfers, mut skipped) = plan_restore(state, cluster, &all, (path, first..=last));
-    let volume = selection.volume.as_ref().map(|it| match path {
-        "" => complete_name(state, &all, it).map_err(ApiError::BadRequest),
-        _ => Ok(it.clone()),
-    });
-    let volume = volume.transpose()?;
-    if path.is_empty() {
-        let is_wanted = |it: &platform_state::backups::Volume| {
-            volume.as_ref().is_none_or(|name| it.describe() == *name)
-        };
-        transfers.extend(plan_return(state, &all, &(first..=last), is_wanted));
-    }
-    if let Some(id) = &selection.snapshot {
-        transfers.retain(
-            |it| matches!(&it.source, Source::Backup { snapshot, .. } if is_named(snapshot, id)),
-        );
-        skipped.clear();
-    }
-    if let Some(name) = &volume {
-        // On another host, volumes that are used together must arrive together.
-        transfers.retain_mut(|transfer| {
-            let is_named = transfer.volumes.iter().any(|(it, _)| it.describe() == *name);
-            transfer
-                .volumes
-                .retain(|(it, _)| transfer.phase == Phase::Waiting || it.describe() == *name);
-            is_named
-        });
-        skipped.clear();
-    }
-    let subject = volume.as_deref().unwrap_or(path);
-    if transfers.is_empty() {
-        return Err(no_backup(subject, selection));
-    }
-    // Only the volumes without a connected agent wait for a target.
-    transfers.retain(|it| !selection.only_lost || it.phase == Phase::Waiting);
-    if transfers.is_empty() {
-        return Err(ApiError::Unknown(format!(
-            "{subject} has no lost volume with a backup; if its host has just failed, retry when `mesolith status` shows that"
-        )));
-    }
-    for (volume, _) in transfers.iter().flat_map(|it| &it.volumes) {
-        check_change_path(context.permissions, &volume.owner).map_err(ApiError::Forbidden)?;
-    }
-    if selection.at_ms.is_none() && selection.snapshot.is_none() && !selection.before_release {
-        check_unambiguous(context, &all, &transfers, first)?;
-    }
-    Ok((transfers, skipped))
+    scheduler_api::restores::plan(context, path, selection).map_err(|error| match error {
+        Error::BadRequest(cause) => ApiError::BadRequest(cause),
+        Error::Forbidden(cause) => ApiError::Forbidden(cause),
+        Error::NotFound(cause) => ApiError::Unknown(cause),
+        Error::Conflict(cause) => ApiError::Conflict(cause),
+        other => ApiError::Conflict(format!("{other:?}")),
+    })
 }
 
-/// Asks which volume is meant, if both a recreated one and its predecessor have backups.
-fn check_unambiguous(
-    context: Context<'_>,
-    all: &[Unit],
-    transfers: &[Transfer],
-    since: Time,
-) -> Result<(), ApiError> {
-    let (names, times): (Vec<String>, Vec<Time>) =
-        recreated(context.state, all, transfers, since).into_iter().unzip();
-    let Some(newest) = times.into_iter().max() else { return Ok(()) };
-    let at = humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(newest.0));
-    Err(ApiError::Conflict(format!(
-        "{} was destroyed and created again, so two backups could be meant; pass `--at {at}` for the data before that, \
-         or `--at now` for the newest backup of the new volume, which may be empty",
-        names.join(", ")
-    )))
+/// Starts the operation that carries out planned transfers. Below its feature level, they start on their own.
+pub(super) async fn submit(
+    call: &Call<'_>,
+    (planned, path): (Plan, Option<Path>),
+    is_dry_run: bool,
+) -> Result<Started, ApiError> {
+    let level = call.master.committed.machines().cluster.state.cluster.feature_level;
+    if level < FeatureLevel::SAFE_DEFAULTS {
+        return start(call, planned, is_dry_run).await;
+    }
+    let skipped = planned.1.iter().map(|cause| cause.as_str().into()).collect();
+    let work =
+        Work::Restore(Restore { path, skipped, stage: RestoreStage::Planned(planned.0.clone()) });
+    let submission = Submission { work, digest: call.query("plan").map(Into::into) };
+    if is_dry_run {
+        let admit = move |_: &_, context: Context<'_>| {
+            let admitted =
+                scheduler_core::operations::admit(context.state, context.view, &submission);
+            admitted.map(|admitted| scheduler_api::operation_plan(context, &admitted.plan))
+        };
+        let plan = call.read(admit).await??;
+        let stops = plan.effects.into_iter().filter(|effect| effect.disruptive);
+        let (digest, effects) = (Some(plan.digest), stops.map(|effect| effect.text).collect());
+        return Ok(Started { digest, effects, ..describe(call, planned, true) });
+    }
+    let (command, caller) =
+        (services::Command::StartOperation(Box::new(submission)), caller::operator(call.parts));
+    let decided = call
+        .master
+        .inbox
+        .transact(call.term()?, 0, caller, move |transaction| transaction.decide(&command));
+    let reply = decided.await.map_err(|_| ApiError::OutcomeUnknown)??;
+    let operation =
+        if let Reply::Operation(number) = reply { Some(number.to_string()) } else { None };
+    Ok(Started { operation, ..describe(call, planned, false) })
 }

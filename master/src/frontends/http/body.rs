@@ -150,6 +150,7 @@ impl From<services::Rejection> for ApiError {
             services::Rejection::Platform(Platform::NotFound(_)) => {
                 Self::Unknown(rejection.to_string())
             }
+            services::Rejection::Changed(text) => Self::Changed(text),
             _ => Self::Conflict(rejection.to_string()),
         }
     }

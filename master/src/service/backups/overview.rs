@@ -5,9 +5,9 @@ use controllers::conditions::Overdue;
 use platform_state::backups::{
     CLUSTER, Deletion, Phase, REPOSITORY, Source, State, Transfer, Volume,
 };
-use platform_state::namespaces::prefix_of;
 use scheduler_api::Context;
 use scheduler_api::permissions::{is_administrator, may_view_path};
+use scheduler_api::restores::earliest;
 use scheduler_core::services::unreported_data;
 use scheduler_core::volumes::restorable::{JOURNAL_FAILED, saved_times};
 use scheduler_core::volumes::units::{Part, Unit};
@@ -17,13 +17,6 @@ use statemachine::{AgentId, Time};
 use crate::service::builtin::volume_units;
 use crate::service::feed::Assignments;
 use crate::service::master::Master;
-
-/// Returns the earliest time of the backups under `path` that the client may use. A namespace inherits none from an earlier
-/// one of its name.
-pub(crate) fn earliest(context: Context<'_>, path: &str) -> Time {
-    let created_at = context.state.platform.namespaces.created_at(prefix_of(path));
-    created_at.filter(|_| !is_administrator(context.permissions)).unwrap_or(Time(0))
-}
 
 fn hostname(cluster: &statemachine::State, agent: Option<AgentId>) -> Option<String> {
     Some(cluster.agents.get(&agent?)?.description.hostname.to_string())

@@ -97,7 +97,7 @@ function Steps({ label, subject, danger, fields, build, done, children, close }:
   const submit = (form: HTMLFormElement): void => {
     if (!step) return review(values(form));
     attempt(async () => {
-      const started = await apply(step.planned);
+      const started = await apply(step.planned, { plan: step.planned.plan.digest });
       close();
       done?.(started, step.form);
     });

@@ -1,12 +1,12 @@
 // Shows what a change would do, and the fields that differ between two definitions.
 import type { VNode } from "preact";
 import { sentence } from "../format";
-import type { FieldChange, JobChange, JobChanges, Plan, PlannedService, ReleasePlan, Victim } from "../responses";
+import type { FieldChange, JobChange, JobChanges, OperationPlan, Plan, PlannedService, ReleasePlan, Victim } from "../responses";
 import { plural } from "../workloads";
 import { Time } from "./basics";
 
 /** The response to a dry run. */
-export type AnyPlan = Partial<Plan & JobChanges & ReleasePlan>;
+export type AnyPlan = Partial<Plan & JobChanges & OperationPlan & ReleasePlan>;
 
 const ACTIONS: Record<string, string> = { start: "Create", scale: "Change", restart: "Change", stop: "Remove" };
 const JOB_ACTIONS: Record<string, string> = { created: "Create", updated: "Change", unchanged: "Unchanged" };

@@ -10,6 +10,7 @@ import { Load } from "./basics";
 import { Field } from "./builtin";
 import { Change, type Request } from "./change";
 import { RollBack } from "./releases";
+import { RemovalEffects } from "./removal";
 
 function change({ id, version }: Service, method: string, verb: string, body?: object): Request {
   return { method, path: `services${id}${verb}`, params: { ifVersion: `${id}@${version}` }, body };
@@ -93,6 +94,7 @@ function Remove({ service }: { service: Service }): VNode {
         {plural(service.instances.length, "instance")} will stop, and the definition is deleted with its versions.
         {stateful && !fields && " The volumes of its group stay."}
       </p>
+      <RemovalEffects id={id} />
     </Change>
   );
 }

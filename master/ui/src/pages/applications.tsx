@@ -8,6 +8,7 @@ import { Traffic } from "../components/ingress";
 import { Logs } from "../components/stored-logs";
 import { addresses } from "../components/reach";
 import { ReleaseNotice, ReleaseTable, RollBack, StopAndStart } from "../components/releases";
+import { RemoveApplication } from "../components/removal";
 import { editLink, StoredFile } from "../components/stored-file";
 import { type Column, Rows, Table } from "../components/table";
 import { Terminal } from "../components/terminal";
@@ -164,6 +165,7 @@ function View({ group, services, time }: Application & { time?: number }): VNode
             )}
             {releases.length > 1 && <RollBack group={group} releases={releases} />}
             <StopAndStart group={group} services={services} />
+            <RemoveApplication group={group} />
           </>
         )}
       </Header>

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use scheduler_admission::{Command, Request};
+use scheduler_core::model::operations::Work;
 use scheduler_core::{jobs, services};
 
 use super::condition;
@@ -12,6 +13,12 @@ pub(super) fn of<'a>(
     command: &'a Command,
     request: &'a Request,
 ) -> Vec<(Cow<'a, Command>, Cow<'a, Request>)> {
+    if let Command::Services(services::Command::StartOperation(submission)) = command
+        && let Work::Copy(copy) = &submission.work
+    {
+        let change = Command::Services(services::Command::Change(copy.release().change()));
+        return vec![(Cow::Owned(change), Cow::Borrowed(request))];
+    }
     let Command::Services(services::Command::StartRelease(proposal)) = command else {
         return vec![(Cow::Borrowed(command), Cow::Borrowed(request))];
     };

@@ -3,6 +3,7 @@
 pub(crate) mod adoption;
 mod closing;
 mod containers;
+mod copies;
 mod deployments;
 mod drains;
 mod grants;
@@ -13,6 +14,8 @@ mod operations;
 mod preemption;
 pub(crate) mod projects;
 mod releases;
+mod removals;
+pub mod restores;
 mod route;
 mod runs;
 pub(crate) mod secrets;
@@ -36,6 +39,8 @@ pub(crate) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
         groups::routes,
         projects::routes,
         releases::routes,
+        removals::routes,
+        copies::routes,
         secrets::routes,
         volumes::routes,
         deployments::routes,

@@ -18,7 +18,7 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-fn group(id: &str) -> Result<Path, Error> {
+pub(super) fn group(id: &str) -> Result<Path, Error> {
     let group: Path =
         id.parse().map_err(|error: PathError| Error::invalid("/id", error.to_string()))?;
     if group.is_root() {
@@ -94,7 +94,7 @@ fn change(
 }
 
 /// Requires an operator of the namespace or an administrator, because ACLs give a group no owner.
-fn authorize_owner(context: Context<'_>, group: &Path) -> Result<(), Error> {
+pub(super) fn authorize_owner(context: Context<'_>, group: &Path) -> Result<(), Error> {
     context.authorize_path(group)?;
     if may_change_path(context.permissions, group.as_str()) {
         return Ok(());

@@ -64,7 +64,7 @@ fn period_before(deployment: &Deployment) -> RangeInclusive<Time> {
 }
 
 /// Returns the times of the backups that belong to a rollback of a group, if it has a deployment on record.
-pub fn data_rollback_period(
+pub(super) fn data_rollback_period(
     context: Context<'_>,
     group: &Path,
 ) -> Result<Option<RangeInclusive<Time>>, &'static str> {

@@ -24,6 +24,8 @@ mod plans;
 mod projects;
 mod reasons;
 mod releases;
+mod removals;
+mod restores;
 mod restrictions;
 mod runs;
 mod scaling;

@@ -35,11 +35,11 @@ fn up(client: &mut Client, version: u32) {
     client.harness.run(20, |_| ());
 }
 
-fn commit(client: &mut Client, command: Command) {
+pub(super) fn commit(client: &mut Client, command: Command) {
     client.harness.request(&services::Command::Platform(command.into())).expect("accepted");
 }
 
-fn back_up(client: &mut Client, snapshot: &str) {
+pub(super) fn back_up(client: &mut Client, snapshot: &str) {
     let all = units(client.harness.state(), client.harness.cluster());
     let backup = Backup {
         at: client.harness.host.world.now,
@@ -52,8 +52,7 @@ fn back_up(client: &mut Client, snapshot: &str) {
     client.harness.run(2, |_| ());
 }
 
-/// Returns a project in version 3, with a backup of the data of each version.
-fn shop() -> Client {
+pub(super) fn with_backups() -> Client {
     let mut client = Client::new(Api::Workloads);
     let policy = Policy {
         repository: "/r".into(),
@@ -65,6 +64,12 @@ fn shop() -> Client {
         storage: Storage::default(),
     };
     commit(&mut client, Command::ConfigureBackups { policy: Arc::new(policy), is_copy: false });
+    client
+}
+
+/// Returns a project in version 3, with a backup of the data of each version.
+fn shop() -> Client {
+    let mut client = with_backups();
     for version in 1..=3 {
         up(&mut client, version);
         back_up(&mut client, &format!("data-{version}"));

@@ -7,10 +7,10 @@ use protocol::access::Action;
 use routes::types::{
     self, OperationPlan, OperationState, OperationWait, PlannedEffect, ReleaseState,
 };
-use scheduler_admission::Context;
 use scheduler_admission::json::timestamp;
 use scheduler_admission::permissions::{is_administrator, may_view_path};
-use scheduler_core::model::operations::{Id, Operation, Plan, Target, Verdict};
+use scheduler_admission::{Context, secrets};
+use scheduler_core::model::operations::{Effect, Id, Operation, Plan, Target, Verdict};
 use scheduler_core::model::releases::{Release, Stage};
 use scheduler_core::model::{Path, Workload};
 use scheduler_core::operations::{self, Done, Wait};
@@ -28,7 +28,9 @@ pub(crate) fn may_view(context: Context<'_>, operation: &Operation) -> bool {
             Target::Agent { .. } => rights.may_any(Action::DrainAgents),
             Target::Path(path) => {
                 let namespace = prefix_of(path.as_str());
-                context.may_view_project(path.as_str())
+                let is_author =
+                    operation.author.as_deref().is_some_and(|it| Some(it) == rights.principal());
+                (is_author || context.may_view_project(path.as_str()))
                     && context.state.platform.namespaces.created_at(namespace) <= Some(operation.at)
             }
         }
@@ -51,14 +53,18 @@ fn may_view_volume(context: Context<'_>, volume: &str) -> bool {
     may_view_path(context.permissions, volume) || context.may_view_all()
 }
 
-pub(crate) fn plan(context: Context<'_>, plan: &Plan) -> OperationPlan {
-    let visible = plan.effects.iter().filter(|effect| {
-        effect.workload().is_none_or(|workload| may_view_workload(context, &workload))
-            && effect.volume().is_none_or(|volume| may_view_volume(context, volume))
-    });
-    let effects = visible.map(|effect| PlannedEffect {
-        text: effect.to_string(),
-        disruptive: effect.is_disruptive(),
+fn may_view_effect(context: Context<'_>, effect: &Effect) -> bool {
+    effect.workload().is_none_or(|workload| may_view_workload(context, &workload))
+        && effect.volume().is_none_or(|volume| may_view_volume(context, volume))
+        && effect.stored().is_none_or(|name| secrets::may_view(context.permissions, name))
+}
+
+/// Renders the effects of a plan that the principal may view.
+pub fn plan(context: Context<'_>, plan: &Plan) -> OperationPlan {
+    let visible = plan.effects.iter().filter(|effect| may_view_effect(context, effect));
+    let effects = visible.map(|effect| {
+        let time = effect.restored_at().map_or_default(|at| format!(" from {}", timestamp(at)));
+        PlannedEffect { text: format!("{effect}{time}"), disruptive: effect.is_disruptive() }
     });
     OperationPlan { digest: plan.digest(), effects: effects.collect() }
 }
@@ -83,7 +89,7 @@ fn wait(context: Context<'_>, wait: &Wait) -> Option<OperationWait> {
     };
     let text = format!("{wait}{}", progress.map_or_default(|text| format!(": {text}")));
     (is_visible && wait.workload().is_none_or(|workload| may_view_workload(context, &workload)))
-        .then(|| OperationWait { code: wait.code().name.into(), text })
+        .then(|| OperationWait { code: wait.code().name.into(), blocked: wait.is_blocked(), text })
 }
 
 /// Renders an operation without its plan, waits and completed parts.
@@ -118,6 +124,7 @@ pub(crate) fn operation(context: Context<'_>, operation: &Operation) -> types::O
     let done = operations::done(context.state, context.view, operation);
     let visible = done.iter().filter(|done| match done {
         Done::Moved { volume, .. } | Done::Saved { volume } => may_view_volume(context, volume),
+        Done::Deleted(effect) => may_view_effect(context, effect),
         Done::ClusterSaved => true,
     });
     types::Operation {
@@ -166,8 +173,10 @@ pub(crate) fn release(context: Context<'_>, project: &Path, release: &Release) -
         ReleaseState::Restoring => Some(Code::TRANSFER),
         _ => None,
     };
-    waits.extend(
-        code.zip(own.detail).map(|(code, text)| OperationWait { code: code.name.into(), text }),
-    );
+    waits.extend(code.zip(own.detail).map(|(code, text)| OperationWait {
+        code: code.name.into(),
+        blocked: false,
+        text,
+    }));
     types::Operation { waits, ..release_summary(project, release) }
 }

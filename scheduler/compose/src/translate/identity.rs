@@ -79,14 +79,9 @@ pub(super) fn new_name(project: &Project, existing: &Existing, name: &str) -> St
 }
 
 impl Existing {
-    /// Returns whether `down -v` destroys a volume. It keeps those of paths, the external ones, and those that the files,
-    /// if there are any, do not certainly declare.
-    pub fn is_owned(&self, project: Option<&Project>, name: &str) -> bool {
+    /// Returns whether the files certainly declare a named volume as the project's own, so that `down -v` destroys it.
+    pub fn is_declared(&self, project: &Project, name: &str) -> bool {
         let origin = self.origin(name);
-        let project = match (self.kind(name), project) {
-            (Some(VolumeKind::Named), Some(project)) => project,
-            (kind, _) => return matches!(kind, Some(VolumeKind::Named | VolumeKind::Anonymous)),
-        };
         let entries = project.model.entries_of("volumes");
         let declared: Vec<_> =
             entries.filter(|it| find_named(project, self, *it).as_deref() == Some(name)).collect();

@@ -127,7 +127,8 @@ fn a_stored_kind_overrides_the_name() {
         let mut target = having(name, Some("shop_site"));
         target.existing.kinds.insert(name.into(), VolumeKind::Named);
         assert!(
-            target.existing.is_owned(None, name) && !target.existing.is_owned(Some(&files), name)
+            target.existing.kind(name) == Some(scheduler_core::template::VolumeKind::Named)
+                && !target.existing.is_declared(&files, name)
         );
         assert_eq!(translate(text, &target).is_err(), name == "site.bind");
     }

@@ -50,7 +50,7 @@ fn a_name_identifies_a_volume() {
         assert_eq!(volume(&text, &target), Ok(mounted.to_owned()), "{origin:?} {text}");
         let project = Project::from_text(&text, Some("shop".into()), "").expect("it loads");
         assert_eq!(
-            target.existing.is_owned(Some(&project), "data"),
+            target.existing.is_declared(&project, "data"),
             is_destroyed,
             "{origin:?} {text}"
         );

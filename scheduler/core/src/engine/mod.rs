@@ -409,9 +409,10 @@ impl Step<'_> {
         let level = self.host.view().cluster.cluster.feature_level;
         let notice = crate::jobs::notice(&self.scheduler.state, (now, level), event);
         let launch_count = crate::volumes::kept_launch_count(&self.scheduler.state, event);
+        let homes = services::home_records(&self.scheduler.state, self.host.view(), event);
         apply(&mut self.scheduler.state, now, event);
         self.host.record(event);
-        for consequence in notice.iter().chain(&launch_count) {
+        for consequence in notice.iter().chain(&launch_count).chain(&homes) {
             self.record(consequence);
         }
     }

@@ -126,6 +126,7 @@ impl Step<'_> {
                 Action::Services(command) => {
                     self.scheduler.decide_as(self.host, &command, author)?;
                 }
+                Action::Jobs(command) => self.scheduler.decide_jobs(self.host, &command)?,
                 Action::Cluster(command) => {
                     let called = self.host.call_for(*command, requester.clone());
                     let (_, events) =

@@ -7,6 +7,7 @@ use statemachine::Time;
 use super::eviction::Workload;
 use super::id::{Path, Uuid};
 use super::job::{Job, JobName};
+use super::operations::Work;
 use super::releases::{Content, Release};
 use super::service::{Service, Version};
 use super::spec::Spec;
@@ -102,18 +103,27 @@ impl State {
         versions.filter(|version| version.at == at).last()
     }
 
-    /// Iterates over the definitions that active releases are to deploy.
+    /// Iterates over the definitions that active releases and copies are to deploy.
     pub(crate) fn requested_specs(&self) -> impl Iterator<Item = (Workload, &Spec)> {
         let releases = self.projects.values().flat_map(|history| history.all());
-        releases.filter_map(|release| release.request.as_deref()).flat_map(|request| {
-            let services = request
-                .services
-                .iter()
-                .map(|service| (Workload::Service(service.id.clone()), &*service.spec));
-            services.chain(
-                request.jobs.iter().map(|(name, job)| (Workload::Job(name.clone()), &*job.task)),
-            )
-        })
+        let copied = self.operations.running.values().flat_map(|operation| match &operation.work {
+            Work::Copy(copy) => &copy.services[..],
+            _ => &[],
+        });
+        let requested =
+            releases.filter_map(|release| release.request.as_deref()).flat_map(|request| {
+                let services = request
+                    .services
+                    .iter()
+                    .map(|service| (Workload::Service(service.id.clone()), &*service.spec));
+                services.chain(
+                    request
+                        .jobs
+                        .iter()
+                        .map(|(name, job)| (Workload::Job(name.clone()), &*job.task)),
+                )
+            });
+        requested.chain(copied.map(|it| (Workload::Service(it.id.clone()), &*it.spec)))
     }
 
     /// Iterates over the contents of all retained releases.

@@ -62,6 +62,7 @@ pub(crate) enum Next {
 #[derive(Debug)]
 pub(crate) enum Action {
     Services(Box<services::Command>),
+    Jobs(Box<crate::jobs::Command>),
     Cluster(Box<statemachine::Command>),
     /// Records an event that is already decided.
     Record(Box<crate::event::Event>),

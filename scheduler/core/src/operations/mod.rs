@@ -4,9 +4,12 @@
 //! A kind of operation is a variant of [`Work`], and a module that implements `Driver` for it.
 
 mod backup;
+mod copy;
 mod drain;
 mod driver;
+pub mod removal;
 mod request;
+mod restore;
 mod wait;
 
 pub use self::drain::draining_waits;
@@ -24,6 +27,9 @@ impl Work {
         match self {
             Self::Drain(drain) => drain,
             Self::Backup(backup) => backup,
+            Self::Removal(removal) => &**removal,
+            Self::Restore(restore) => restore,
+            Self::Copy(copy) => &**copy,
         }
     }
 

@@ -3,9 +3,11 @@
 use std::fmt;
 use std::sync::Arc;
 
+use platform_state::backups::Phase;
 use platform_state::conditions::Code;
 use statemachine::TaskId;
 
+use crate::model::operations::Effect;
 use crate::model::{JobName, Path, Workload};
 use crate::waits;
 
@@ -22,6 +24,8 @@ pub enum Wait {
     Replacements { service: Path, count: usize, reason: Option<waits::Wait> },
     /// This many instances of a service have yet to stop.
     Instances { service: Path, count: usize },
+    /// A removed service or job has not ended, for this reason if its tasks are not merely stopping.
+    Removal { workload: Workload, reason: Option<waits::Wait> },
     /// This many tasks of a job are running.
     Job { name: JobName, count: usize },
     /// This many tasks of other frameworks are being killed.
@@ -36,10 +40,11 @@ pub enum Wait {
     ClusterBackup,
 }
 
-/// A part of an operation that is complete. Volumes are named as in an [effect](crate::model::operations::Effect).
+/// A part of an operation that is complete. Volumes are named as in an [effect](Effect).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Done {
     Moved { volume: String, host: Arc<str> },
+    Deleted(Effect),
     Saved { volume: String },
     ClusterSaved,
 }
@@ -52,11 +57,24 @@ impl Wait {
             Self::Recovery { reason, .. } | Self::Replacements { reason, .. } => {
                 reason.as_ref().map_or(Code::STARTING, waits::Wait::code)
             }
+            Self::Removal { reason, .. } => {
+                reason.as_ref().map_or(Code::STOPPING, waits::Wait::code)
+            }
             Self::Instances { .. } | Self::Tasks(_) => Code::STOPPING,
             Self::Job { .. } => Code::RUNNING_JOB,
             Self::Acknowledgement { .. } => Code::ACKNOWLEDGEMENT,
             Self::Agent(_) => Code::AGENT_DISCONNECTED,
             Self::Backup { .. } | Self::ClusterBackup => Code::BACKUP,
+        }
+    }
+
+    /// Returns whether it can last until an operator acts, or a host returns.
+    pub fn is_blocked(&self) -> bool {
+        match self {
+            Self::Removal { workload: Workload::Job(_), .. } => true,
+            Self::Removal { reason, .. } | Self::Recovery { reason, .. } => reason.is_some(),
+            Self::Transfer { phase, .. } => *phase == Phase::Waiting.name(),
+            _ => false,
         }
     }
 
@@ -66,6 +84,7 @@ impl Wait {
             Self::Recovery { service, .. }
             | Self::Replacements { service, .. }
             | Self::Instances { service, .. } => Some(Workload::Service(service.clone())),
+            Self::Removal { workload, .. } => Some(workload.clone()),
             Self::Job { name, .. } => Some(Workload::Job(name.clone())),
             _ => None,
         }
@@ -97,6 +116,9 @@ impl fmt::Display for Wait {
             Self::Instances { service, count } => {
                 write!(f, "{service}: waits for {count} instance(s) to stop")
             }
+            Self::Removal { workload, reason } => {
+                write!(f, "waiting for the removal of {workload}{}", suffix(reason.as_ref()))
+            }
             Self::Job { name, count } => {
                 write!(f, "job {name}: waits for {count} task(s) to finish")
             }
@@ -118,6 +140,9 @@ impl fmt::Display for Done {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Moved { volume, host } => write!(f, "{volume} to {host}: done"),
+            Self::Deleted(effect) => {
+                write!(f, "deleted the {}", effect.deleted().unwrap_or_default())
+            }
             Self::Saved { volume } => write!(f, "{volume}: saved"),
             Self::ClusterSaved => f.write_str("(cluster): saved"),
         }

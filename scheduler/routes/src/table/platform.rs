@@ -124,7 +124,7 @@ routes! {
     /// Cancel the running and waiting backups of volumes
     CANCEL_BACKUP = POST "api/backups/cancellations", backups::Selection => (), Member, SMALL, Repeated;
     /// Restore volumes from their backups
-    RESTORE_VOLUMES = POST "api/backups/restores", backups::Selection => backups::Started, Member, SMALL, Repeated;
+    RESTORE_VOLUMES = POST "api/backups/restores" [plan], backups::Selection => backups::Started, Member, SMALL, Repeated;
     /// Read one file or directory of a volume's backup as a tar archive
     BACKUP_FILES = GET "api/backups/files" [volume, file, at, snapshot, attributes], () => Raw, Member, SMALL, Safe;
     /// Extract the newest backups of volumes on trial
@@ -132,7 +132,7 @@ routes! {
     /// List the copies of volumes that agents keep after restores and moves
     KEPT_COPIES = GET "api/backups/copies" [path], () => backup::kept::KeptCopies, Member, SMALL, Safe;
     /// Put kept copies in the place of their volumes, or undo the latest restore
-    RESTORE_KEPT_COPIES = POST "api/backups/reinstatements", backup::kept::Reinstatement => backups::Started, Member, SMALL, Repeated;
+    RESTORE_KEPT_COPIES = POST "api/backups/reinstatements" [plan], backup::kept::Reinstatement => backups::Started, Member, SMALL, Repeated;
     /// Delete a kept copy
     DELETE_KEPT_COPY = DELETE "api/backups/copies/{copy}", () => (), Member, SMALL, Safe;
     /// Start to move the next volumes away from a host

@@ -45,6 +45,10 @@ routes! {
     CHANGE_PROJECT = POST "projects/{id}", ChangeProject => () | Plan, Member, LARGE, Replayed;
     /// Delete the records, removed definitions, host names and group of a project that has no service or job
     DELETE_PROJECT = DELETE "projects/{id}", () => () | Plan, Member, LARGE, Replayed;
+    /// Remove services and jobs of a project, and then the volumes and other objects that the request selects
+    REMOVE_PROJECT = POST "removals/{id}" [plan], RemoveProject => StartedOperation | OperationPlan, Member, LARGE, Replayed;
+    /// Start an isolated copy of a project on one of its backups
+    COPY_PROJECT = POST "copies/{id}" [plan], CopyProject => StartedOperation | OperationPlan, Member, LARGE, Replayed;
 
     /// List the releases of a Compose project
     RELEASES = GET "releases/{id}" [number], () => Releases, Member, LARGE, Safe;

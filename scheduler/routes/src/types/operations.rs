@@ -24,6 +24,18 @@ pub struct StartBackup {
     pub path: Option<String>,
 }
 
+/// The name and the data of a project's copy.
+#[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+pub struct CopyProject {
+    /// The group of the copy, which must not exist.
+    pub into: String,
+    /// It uses the newest backups up to this time, in milliseconds since the epoch.
+    pub at_ms: Option<u64>,
+    /// It uses only the backup with this snapshot.
+    pub snapshot: Option<String>,
+}
+
 words! {
     OperationState {
         Running = "running",
@@ -82,6 +94,8 @@ body! {
     pub struct OperationWait {
         /// Its kind, such as `placement`. Clients must accept unknown codes.
         pub code: String,
+        /// Whether it can last until an operator acts, or a host returns.
+        pub blocked: bool,
         pub text: String,
     }
 

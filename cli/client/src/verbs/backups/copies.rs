@@ -4,8 +4,7 @@ use anyhow::ensure;
 use backup::kept::{KeptCopies, KeptCopy, Reinstatement};
 
 use super::POLL_INTERVAL;
-use super::restore::announce;
-use super::transfers::follow;
+use super::restore::conclude;
 use crate::client::Leader;
 use crate::say::say;
 use crate::table::{self, Row};
@@ -78,10 +77,6 @@ pub(super) async fn delete(leader: &Leader, ids: &[String]) -> anyhow::Result<()
 /// Puts copies in the place of their volumes, and waits for that.
 pub(super) async fn reinstate(leader: &Leader, request: &Reinstatement) -> anyhow::Result<()> {
     let started = leader.call(routes::RESTORE_KEPT_COPIES.with(request)).await?;
-    announce(&started);
-    if !request.dry_run {
-        follow(leader, &started.transfers).await?;
-        say("restored; `mesolith backup copies` lists the data that this has replaced");
-    }
-    Ok(())
+    let result = "restored; `mesolith backup copies` lists the data that this has replaced";
+    conclude(leader, &started, (!request.dry_run).then_some(result)).await
 }

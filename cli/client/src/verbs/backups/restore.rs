@@ -7,10 +7,11 @@ use backup::kept::Reinstatement;
 use clap::Args;
 
 use super::report::span;
-use super::transfers::follow;
+use super::transfers::{WAIT_MAX, follow};
 use crate::client::Leader;
 use crate::say::say;
 use crate::verbs::details::time_ms;
+use crate::verbs::operation;
 
 /// Which backup to use.
 #[derive(Debug, Args)]
@@ -38,7 +39,7 @@ pub(in crate::verbs) struct RestoreFlags {
     #[arg(long, conflicts_with_all = ["at", "snapshot", "lost"])]
     undo: bool,
 
-    /// Show which backups would be used, and change nothing
+    /// Show which backups would be used, what would stop and which data would be replaced, and change nothing
     #[arg(long)]
     pub(in crate::verbs) dry_run: bool,
 }
@@ -59,11 +60,10 @@ impl RestoreFlags {
         if self.undo {
             let request =
                 Reinstatement { path: Some(path), dry_run: self.dry_run, copies: Vec::new() };
-            return super::copies::reinstate(leader, &request).await.map(|()| ExitCode::SUCCESS);
+            super::copies::reinstate(leader, &request).await?;
+        } else {
+            self.restore(leader, self.choice.select(Some(path))).await?;
         }
-        self.restore(leader, self.choice.select(Some(path.clone()))).await?;
-        let waiting = leader.call(routes::BACKUPS.query("path", &path)).await?.unrestorable;
-        anyhow::ensure!(waiting.is_empty(), "a restore cannot start {}", waiting.join("; "));
         Ok(ExitCode::SUCCESS)
     }
 
@@ -75,26 +75,34 @@ impl RestoreFlags {
     }
 
     async fn restore(&self, leader: &Leader, selection: Selection) -> anyhow::Result<()> {
-        let started =
-            start(leader, &Selection { dry_run: self.dry_run, only_lost: self.lost, ..selection })
-                .await?;
-        if !self.dry_run {
-            follow(leader, &started.transfers).await?;
-            say(
-                "restored; the replaced data is kept for seven days, and `mesolith backup copies` lists it",
-            );
-        }
-        Ok(())
+        let selection = Selection { dry_run: self.dry_run, only_lost: self.lost, ..selection };
+        let started = leader.call(routes::RESTORE_VOLUMES.with(&selection)).await?;
+        let result = "restored; the replaced data is kept for seven days, and `mesolith backup copies` lists it";
+        conclude(leader, &started, (!self.dry_run).then_some(result)).await
     }
 }
 
-/// Requests a restore, and says how old its data is.
-pub(crate) async fn start(leader: &Leader, selection: &Selection) -> anyhow::Result<Started> {
-    let started = leader.call(routes::RESTORE_VOLUMES.with(selection)).await?;
-    announce(&started);
-    Ok(started)
+/// Follows a restore, and prints `result` if it succeeds. A dry run has none, and only its plan is printed.
+pub(super) async fn conclude(
+    leader: &Leader,
+    started: &Started,
+    result: Option<&str>,
+) -> anyhow::Result<()> {
+    announce(started);
+    let Some(result) = result else {
+        started.effects.iter().for_each(|effect| say(&format!("warning: {effect}")));
+        return Ok(());
+    };
+    match &started.operation {
+        Some(id) => operation::follow_within(leader, id, None, WAIT_MAX).await?,
+        // Masters that are being upgraded start the transfers without an operation.
+        None => follow(leader, &started.transfers).await?,
+    }
+    say(result);
+    Ok(())
 }
 
+/// Says how old the data of a restore is, and what it leaves out.
 pub fn announce(started: &Started) {
     for transfer in &started.transfers {
         let backup = transfer.backup_ms.map(|at| ("backup", at));
@@ -106,7 +114,10 @@ pub fn announce(started: &Started) {
             span(started.at_ms.saturating_sub(at))
         ));
     }
-    started.skipped.iter().for_each(|it| say(&format!("warning: {it}, so it is not restored")));
+    // The plan of an operation has them too.
+    for cause in started.skipped.iter().filter(|_| started.operation.is_none()) {
+        say(&format!("warning: {cause}, so it is not restored"));
+    }
 }
 
 /// Adds the leading slash that paths may omit. The name of a framework's volume has a colon instead.

@@ -12,7 +12,7 @@ use crate::client::Leader;
 use crate::say::say;
 
 /// How long all remaining transfers may lack a target before the command ends.
-const WAIT_MAX: Duration = Duration::from_secs(15);
+pub(super) const WAIT_MAX: Duration = Duration::from_secs(15);
 
 /// Prints the progress until all have ended, and fails unless they have succeeded.
 pub async fn follow(leader: &Leader, started: &[Transfer]) -> anyhow::Result<()> {

@@ -68,7 +68,7 @@ pub(super) async fn warn_of_unused_data(
 }
 
 /// Returns another existing group volume with the same name, which an agent can bring back after a restore.
-pub(super) fn namesake<'a>(all: &'a [Volume], volume: &Volume) -> Option<&'a Volume> {
+fn namesake<'a>(all: &'a [Volume], volume: &Volume) -> Option<&'a Volume> {
     let exists =
         |it: &Volume| it.shared && !matches!(it.state, VolumeState::Lost | VolumeState::Destroying);
     all.iter().filter(|it| exists(it) && exists(volume)).find(|it| {
@@ -77,7 +77,7 @@ pub(super) fn namesake<'a>(all: &'a [Volume], volume: &Volume) -> Option<&'a Vol
 }
 
 /// Returns the id of the service whose replica has, or had, its anonymous volumes in this one.
-pub(super) fn owner(volume: &Volume) -> Option<String> {
+fn owner(volume: &Volume) -> Option<String> {
     let service = match volume.kind {
         Some(VolumeKind::Anonymous) => {
             volume.origin.as_deref()?.strip_prefix(&volume.service)?.strip_prefix('/')?

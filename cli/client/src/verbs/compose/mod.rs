@@ -17,7 +17,6 @@ mod list;
 mod logins;
 mod project;
 mod pulled;
-mod purge;
 mod records;
 mod recreate;
 mod releases;

@@ -1,7 +1,7 @@
 //! Reads and writes the records of a project: its pulled digests, and the hosts of its removed services.
 
 use compose::Names;
-use routes::types::{ChangeProject, HostPaths, ProjectRecords};
+use routes::types::{ChangeProject, ProjectRecords};
 
 use super::stored::RecordJobs;
 use crate::client::Leader;
@@ -40,32 +40,19 @@ impl<'a> Records<'a> {
         let mut change = ChangeProject::default();
         change.images.insert(name.into(), digest.clone());
         self.store(&change).await?;
-        self.jobs.delete_pulls(Some(name)).await?;
+        self.jobs.delete_pulls(name).await?;
         self.current.images.remove(name);
         self.current.images.extend(digest.map(|digest| (name.into(), digest)));
         Ok(())
     }
 
-    /// Deletes the digests of all images.
-    pub(super) async fn clear_images(mut self) -> anyhow::Result<()> {
-        for name in std::mem::take(&mut self.current.images).keys() {
-            self.set_image(name, None).await?;
-        }
-        self.jobs.delete_pulls(None).await
-    }
-
-    /// Sets or deletes the hosts of a service.
-    pub(super) async fn set_home(
-        &mut self,
-        service: &str,
-        home: Option<HostPaths>,
-    ) -> anyhow::Result<()> {
+    /// Deletes the hosts of a service.
+    pub(super) async fn delete_home(&mut self, service: &str) -> anyhow::Result<()> {
         let mut change = ChangeProject::default();
-        change.homes.insert(service.into(), home.clone());
+        change.homes.insert(service.into(), None);
         self.store(&change).await?;
         self.jobs.delete_home(service).await?;
         self.current.homes.remove(service);
-        self.current.homes.extend(home.map(|home| (service.into(), home)));
         Ok(())
     }
 

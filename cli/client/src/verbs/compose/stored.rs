@@ -55,10 +55,10 @@ impl<'a> RecordJobs<'a> {
         Ok(Self { leader, pulls, homes })
     }
 
-    /// Deletes the jobs that were found for one image, or for all.
-    pub(super) async fn delete_pulls(&self, only: Option<&str>) -> anyhow::Result<()> {
+    /// Deletes the jobs that were found for an image.
+    pub(super) async fn delete_pulls(&self, name: &str) -> anyhow::Result<()> {
         for (job, image) in &self.pulls {
-            if only.is_none_or(|name| name == image) {
+            if name == image {
                 delete_job_if_any(self.leader, job).await?;
             }
         }

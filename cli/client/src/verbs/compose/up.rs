@@ -229,7 +229,7 @@ impl Up {
             stack.store(leader).await?;
             self.scope.apply(leader, names, false).await?;
         }
-        homes::record(leader, names, &submission.request.remove).await
+        Ok(())
     }
 
     /// Reports what the release has left undone and where it serves, and then follows the logs.

@@ -4,7 +4,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use statemachine::Time;
 
+use super::removal::{Absence, Keeping};
 use crate::model::eviction::Workload;
 use crate::model::id::Path;
 use crate::model::job::JobName;
@@ -38,6 +40,43 @@ pub enum Effect {
     /// The volume stays on an agent that runs nothing.
     VolumeLeft(Arc<str>),
     VolumeDestroyed(Arc<str>),
+    VolumeKept {
+        volume: Arc<str>,
+        cause: Keeping,
+    },
+    /// The service or job stops, and its definition is deleted.
+    Removed(Workload),
+    /// The service or job stays, because the files lack it.
+    OrphanKept(Workload),
+    /// The project loses its releases, with their stored files.
+    ReleasesDeleted,
+    SecretDeleted(Arc<str>),
+    ImageDeleted(Arc<str>),
+    ImageKept {
+        image: Arc<str>,
+        user: Workload,
+    },
+    /// The project loses the digests that its pulls have recorded.
+    DigestsDeleted,
+    ProjectDeleted(Path),
+    NothingFound(Absence),
+    /// The service stops while the data of its volumes is swapped.
+    Interrupted(Path),
+    /// The volume gets its data from this time.
+    VolumeReplaced {
+        volume: Arc<str>,
+        at: Time,
+    },
+    /// A new volume gets the data that this one had at this time.
+    VolumeCopied {
+        volume: Arc<str>,
+        at: Time,
+    },
+    /// A restore leaves out a volume. The text names it, and the cause.
+    NotRestored(Arc<str>),
+    /// The service is created in a copy of its project.
+    Copied(Path),
+    JobNotCopied(JobName),
     /// The agent is marked gone.
     AgentRemoved,
     /// This many volumes get a new backup.
@@ -77,6 +116,14 @@ impl Effect {
                 | Self::JobAwaited(_)
                 | Self::VolumesSaved(_)
                 | Self::ClusterSaved
+                | Self::VolumeKept { .. }
+                | Self::OrphanKept(_)
+                | Self::ImageKept { .. }
+                | Self::NothingFound(_)
+                | Self::VolumeCopied { .. }
+                | Self::NotRestored(_)
+                | Self::Copied(_)
+                | Self::JobNotCopied(_)
                 | Self::Unsaved { .. }
         )
     }
@@ -87,12 +134,48 @@ impl Effect {
             Self::Offline(id)
             | Self::Reduced(id)
             | Self::Restarted(id)
+            | Self::Interrupted(id)
+            | Self::Copied(id)
             | Self::Replaced(id)
             | Self::StoppedLast(id) => Some(Workload::Service(id.clone())),
-            Self::JobAwaited(name) | Self::JobInterrupted(name) => {
+            Self::JobAwaited(name) | Self::JobInterrupted(name) | Self::JobNotCopied(name) => {
                 Some(Workload::Job(name.clone()))
             }
-            Self::Unsaved { workload, .. } => Some(workload.clone()),
+            Self::Unsaved { workload, .. }
+            | Self::Removed(workload)
+            | Self::OrphanKept(workload)
+            | Self::ImageKept { user: workload, .. } => Some(workload.clone()),
+            _ => None,
+        }
+    }
+
+    /// Returns the secret or the pushed image that it names.
+    pub fn stored(&self) -> Option<&str> {
+        match self {
+            Self::SecretDeleted(name)
+            | Self::ImageDeleted(name)
+            | Self::ImageKept { image: name, .. } => Some(name),
+            _ => None,
+        }
+    }
+
+    /// Describes the object that it deletes for good.
+    pub fn deleted(&self) -> Option<String> {
+        Some(match self {
+            Self::VolumeDestroyed(volume) => {
+                format!("volume '{}'", volume.rsplit('/').next().unwrap_or_default())
+            }
+            Self::SecretDeleted(name) => format!("secret {name}"),
+            Self::ImageDeleted(name) => format!("image {name}"),
+            Self::ProjectDeleted(project) => format!("project {project}"),
+            _ => return None,
+        })
+    }
+
+    /// Returns the time of the data that it restores. Its text lacks that.
+    pub fn restored_at(&self) -> Option<Time> {
+        match self {
+            Self::VolumeReplaced { at, .. } | Self::VolumeCopied { at, .. } => Some(*at),
             _ => None,
         }
     }
@@ -102,6 +185,9 @@ impl Effect {
         match self {
             Self::VolumeMoved(volume)
             | Self::VolumeLeft(volume)
+            | Self::VolumeReplaced { volume, .. }
+            | Self::VolumeCopied { volume, .. }
+            | Self::VolumeKept { volume, .. }
             | Self::VolumeDestroyed(volume) => Some(volume),
             _ => None,
         }
@@ -128,6 +214,35 @@ impl fmt::Display for Effect {
             Self::VolumeMoved(volume) => write!(f, "volume {volume} moves to another host"),
             Self::VolumeLeft(volume) => write!(f, "volume {volume} stays on the host"),
             Self::VolumeDestroyed(volume) => write!(f, "volume {volume} is destroyed"),
+            Self::VolumeKept { volume, cause } => f.write_str(&cause.describe(volume)),
+            Self::Removed(workload) => write!(f, "{workload} stops and is removed"),
+            Self::OrphanKept(Workload::Service(id)) => {
+                write!(f, "warning: the files lack {id}; --remove-orphans removes it")
+            }
+            Self::OrphanKept(Workload::Job(name)) => {
+                write!(f, "warning: the files lack {name}; --remove-orphans removes it")
+            }
+            Self::ReleasesDeleted => {
+                f.write_str("the project's stored Compose file and all its releases are deleted")
+            }
+            Self::SecretDeleted(name) => write!(f, "secret {name} is deleted"),
+            Self::ImageDeleted(name) => write!(f, "image {name} is deleted"),
+            Self::ImageKept { image, user } => {
+                write!(f, "warning: the image {image} is kept, because {user} uses it")
+            }
+            Self::DigestsDeleted => f.write_str("the digests of the project's pulls are deleted"),
+            Self::ProjectDeleted(project) => {
+                write!(f, "project {project} is deleted, with its records and host names")
+            }
+            Self::NothingFound(absence) => absence.fmt(f),
+            Self::Interrupted(id) => write!(f, "{id} stops while its data is swapped"),
+            Self::VolumeReplaced { volume, .. } => {
+                write!(f, "volume {volume} is replaced by its earlier data")
+            }
+            Self::VolumeCopied { volume, .. } => write!(f, "the copy gets the backup of {volume}"),
+            Self::NotRestored(cause) => write!(f, "warning: {cause}, so it is not restored"),
+            Self::Copied(id) => write!(f, "{id} is created, without routes or published ports"),
+            Self::JobNotCopied(name) => write!(f, "the job {name} is not copied"),
             Self::AgentRemoved => f.write_str("the agent is removed permanently"),
             Self::VolumesSaved(count) => write!(f, "{count} volume(s) get a new backup"),
             Self::ClusterSaved => f.write_str("the cluster's state gets a new backup"),

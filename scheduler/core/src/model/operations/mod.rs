@@ -1,6 +1,8 @@
 //! Operations: the changes that take several stages, which the leader carries out and judges.
 
 mod effect;
+mod removal;
+mod restore;
 mod work;
 
 use std::fmt;
@@ -12,6 +14,8 @@ use serde::{Deserialize, Serialize};
 use statemachine::{AgentId, Principal, Time};
 
 pub use self::effect::{Effect, Plan};
+pub use self::removal::{Absence, Deletions, Keeping, NamedVolume, Removal};
+pub use self::restore::{CopyStage, ProjectCopy, Restore, RestoreStage};
 pub use self::work::{Backup, Drain, DrainOptions, DrainStage, Work};
 use super::id::Path;
 

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use statemachine::AgentId;
 
+use super::removal::Removal;
+use super::restore::{ProjectCopy, Restore};
 use crate::model::id::Path;
 
 /// What an operation does, and how far it has come. Each variant has one driver.
@@ -13,6 +15,9 @@ use crate::model::id::Path;
 pub enum Work {
     Drain(Drain),
     Backup(Backup),
+    Removal(Box<Removal>),
+    Restore(Restore),
+    Copy(Box<ProjectCopy>),
 }
 
 /// Moves the volumes of an agent away, one unit at a time, and then drains the agent.
