@@ -6,7 +6,7 @@ mod attach;
 mod bodies;
 mod classic;
 mod confinement;
-mod connections;
+pub(crate) mod connections;
 mod containers;
 mod executor;
 mod files;
@@ -47,7 +47,6 @@ use tokio::task::block_in_place;
 
 pub(crate) use self::access::Access;
 use self::access::{Caller, Realm};
-pub(crate) use self::connections::serve;
 use self::reply::Reply;
 use self::request::Query;
 use crate::leases::{Leases, peer};

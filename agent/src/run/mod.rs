@@ -214,7 +214,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
         () = reloads => Ok(()),
         () = return_freed_memory() => Ok(()),
         () = protect_memory(cgroups.as_deref().ok()) => Ok(()),
-        () = http::serve(listener, socket, tls, Arc::new(api)) => Ok(()),
+        () = http::connections::serve(listener, socket, tls, Arc::new(api)) => Ok(()),
         () = session.run() => Ok(()),
         () = collected => Ok(()),
         () = pruned => Ok(()),
