@@ -149,6 +149,10 @@ def check_site_settings(local: Local) -> None:
     local.run("secret", "set", "shop/staff", stdin="ann:first-password\n")
     guards = "--password-secret=shop/staff", "--allow-from=127.0.0.1", "--allow-from=192.0.2.0/24", "--deny-from=192.0.2.6"
     others = "--sticky=cookie", "--hsts=1h", "--compress", "--response-timeout=5s", "--redirect=old.test=staff.test/new"
+    if os.geteuid() == 0:
+        # Root's cluster has a network, whose containers reach host ports.
+        assert "would bypass the password" in local.deploy("shop/staff", "--host=staff.test", *guards, status=1)
+        others += "--network=cluster", "--port=http:8080"
     local.deploy("shop/staff", "--host=staff.test", *guards, *others, "--health-http=/only/staff.test", "--health-host=staff.test")
     wait("the route", lambda: send("staff.test").status == 200)
     headers = send("staff.test", "/" + "a" * 2000, **{"Accept-Encoding": "gzip"}).headers
