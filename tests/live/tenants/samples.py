@@ -450,7 +450,8 @@ def master() -> list[list[str]]:
         *rows(CHRONOS, "/scheduler"),
         *rows(CHRONOS, "/v1/scheduler"),
         *ui,
-        *at("$index", ui),
+        # A sample has requested that release, so it does not exist at the past moment.
+        *at("$index", [it for it in ui if not it[2].endswith("/site@1")]),
         *rows(OTHERS),
         *(["member", "POST", "/api/v1", call(it, "")] for it in MEMBER_CALLS.split()),
         *(["admin", "POST", "/api/v1", call(*it)] for it in ADMIN_CALLS.items()),
