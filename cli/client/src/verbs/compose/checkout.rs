@@ -29,7 +29,7 @@ pub(super) fn describe(project: &Project) -> String {
     texts.sort();
     let files = json!([texts, variables.collect::<BTreeMap<_, _>>()]).to_string();
     let identity = Checkouts {
-        repositories: repositories(&directory).unwrap_or_default(),
+        repositories: Vec::from_iter(repository(&directory)),
         directories: Vec::from_iter(last_names(&directory.to_string_lossy())),
         files: vec![pki::fingerprint(files.as_bytes())[..HASH_DIGITS].into()],
     };
@@ -70,19 +70,21 @@ fn remote_name(url: &str) -> Option<String> {
     Some(last_names(path.split('?').next()?)?.trim_end_matches(".git").into())
 }
 
-/// Lists each remote of the enclosing Git repository, followed by the directory's path in it.
-fn repositories(directory: &Path) -> Option<Vec<String>> {
+/// Returns the origin of the enclosing Git repository, or else its first remote, followed by the directory's path in it. Other
+/// remotes can be a template that several projects share.
+fn repository(directory: &Path) -> Option<String> {
     let root = directory.ancestors().find(|parent| parent.join(".git").exists())?;
     let path = directory.strip_prefix(root).ok()?.to_string_lossy().to_lowercase();
-    let (config, mut is_remote) = (read_to_string(git_directory(root).join("config")).ok()?, false);
-    let names = config.lines().map(str::trim).filter_map(|line| {
+    let (config, mut remote) = (read_to_string(git_directory(root).join("config")).ok()?, None);
+    let remotes = config.lines().map(str::trim).filter_map(|line| {
         if line.starts_with('[') {
-            is_remote = line.starts_with("[remote ");
+            remote = line.strip_prefix("[remote ");
         }
-        let (_, url) = line.split_once('=').filter(|(key, _)| is_remote && key.trim() == "url")?;
-        remote_name(url.trim().trim_matches('"'))
+        let (_, url) = line.split_once('=').filter(|(key, _)| key.trim() == "url")?;
+        Some((remote?, remote_name(url.trim().trim_matches('"'))?))
     });
-    Some(names.map(|name| format!("{name}/{path}").trim_end_matches('/').to_owned()).collect())
+    let (_, name) = remotes.min_by_key(|(remote, _)| !remote.starts_with("\"origin\""))?;
+    Some(format!("{name}/{path}").trim_end_matches('/').to_owned())
 }
 
 /// Finds the directory with the configuration. In a worktree or a submodule, `.git` is a file that leads to it.
@@ -111,9 +113,10 @@ mod tests {
     }
 
     #[test]
-    fn a_worktree_has_the_remotes_of_its_repository() {
+    fn a_worktree_has_the_origin_of_its_repository() {
         let root = tempfile::tempdir().expect("a directory");
-        let config = "[remote \"origin\"]\n\turl = git@example.org:acme/shop.git\n[submodule \"a\"]\n\turl = /other/a\n";
+        let config = "[remote \"upstream\"]\n\turl = /starter/template\n\
+                      [remote \"origin\"]\n\turl = git@example.org:acme/shop.git\n[submodule \"a\"]\n\turl = /other/a\n";
         for (name, text) in [
             ("main/.git/config", config),
             ("main/.git/worktrees/fix/commondir", "../..\n"),
@@ -124,7 +127,7 @@ mod tests {
             std::fs::write(path, text).expect("it is written");
         }
         for (directory, name) in [("main", "acme/shop"), ("fix/deploy", "acme/shop/deploy")] {
-            assert_eq!(repositories(&root.path().join(directory)), Some(vec![name.to_owned()]));
+            assert_eq!(repository(&root.path().join(directory)).as_deref(), Some(name));
         }
     }
 }
