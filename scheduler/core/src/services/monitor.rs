@@ -235,15 +235,16 @@ pub(crate) fn reaches_data(service: &Service, instance: &Instance, status: &Stat
         && window_ms(&version.spec).is_some()
 }
 
-/// Returns whether another service that writes to the same data, such as a migration step, was defined since the stable
-/// version. What it has changed is older than the start of a new instance, so that instance's agent cannot see it.
+/// Returns whether something else may have changed a service's data since its stable version ran: a migration step, a job, or
+/// anything at all while it was stopped. That is older than the start of a new instance, so its agent cannot see it.
 pub(crate) fn has_new_cowriter(state: &State, service: &Service) -> bool {
-    let mut others = service.id.parent().into_iter().flat_map(|id| state.all_project_services(&id));
-    others.any(|other| {
-        other.id != service.id
-            && service.stable.is_none_or(|stable| other.current.at > stable)
-            && shares_data(&service.current.spec, &other.current.spec)
-    })
+    let stable = service.stable.unwrap_or_default();
+    let others = service.id.parent().into_iter().flat_map(|id| state.all_project_services(&id));
+    let services =
+        others.filter(|it| it.id != service.id).map(|it| (it.current.at, &it.current.spec));
+    let jobs = state.jobs.values().map(|job| (job.defined_at, &job.spec.task));
+    services.chain(jobs).any(|(at, spec)| at > stable && shares_data(&service.current.spec, spec))
+        || service.versions.range(stable..).any(|(_, version)| version.runs_nothing())
 }
 
 /// Returns the only instance that runs a new version on the data, if it has never served and was last seen to have changed

@@ -225,6 +225,22 @@ fn a_service_stays_on_its_new_version_if_another_new_one_writes_to_its_data() {
     assert_eq!(web(&site.harness).recovery(), Some(Recovery::Keep));
 }
 
+#[test]
+fn a_service_stays_on_its_new_version_if_it_was_stopped_before() {
+    let mut site = Site::new(stopping_first(1, true), 1);
+    let mut stopped = stopping_first(1, true);
+    stopped.lifecycle.stopped = true;
+    site.update(stopped, 1);
+    site.is_idle = true;
+    site.pass(20, |_| [Some(200); 2]);
+    site.update(stopping_first(2, true), 1);
+    site.pass(2, |_| [Some(200); 2]);
+    let task = site.harness.instances("web")[0].tasks[0].id.clone();
+    site.exit(&task, TaskState::Failed);
+    site.pass(2, |_| [Some(200); 2]);
+    assert_eq!(web(&site.harness).recovery(), Some(Recovery::Keep));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
