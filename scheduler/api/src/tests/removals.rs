@@ -129,6 +129,31 @@ fn a_cancelled_removal_destroys_nothing() {
 }
 
 #[test]
+fn a_removal_that_keeps_a_volume_supersedes_those_that_would_destroy_it() {
+    let mut client = shop();
+    let before = volumes(&client);
+    for service in ["db", "web"] {
+        assert_eq!(client.send(REMOVE, json!({"services": [service], "volumes": "own"})).0, 200);
+    }
+    client.apply(REMOVE, json!({}));
+    client.harness.run(10, |_| ());
+    assert_eq!((verdict(&client), volumes(&client)), (Some(Verdict::Succeeded), before));
+    for id in ["operations/1", "operations/2"] {
+        assert_eq!(client.get(id)["state"], "superseded");
+    }
+}
+
+#[test]
+fn a_release_that_may_have_changed_data_is_not_cancelled() {
+    let mut client = shop();
+    let mut db = service(SERVICES[0]);
+    db["template"]["containers"][0]["image"]["name"] = "db:2".into();
+    assert_eq!(client.send("PUT releases/shop", json!({"services": [db]})).0, 200);
+    let (status, error) = client.send("POST operations/shop@2/cancel", Value::Null);
+    assert!(status == 409 && error.to_string().contains("compose rollback"), "{error}");
+}
+
+#[test]
 fn a_purge_leaves_nothing_of_a_project() {
     let mut client = shop();
     client.apply("POST projects/shop", json!({"isolated": true}));

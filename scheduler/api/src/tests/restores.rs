@@ -50,18 +50,36 @@ fn transfer(client: &mut Client, service: &str, fails: bool) {
     }
 }
 
+fn restore(client: &mut Client) {
+    let selection = backup::api::Selection::default();
+    let (transfers, _) =
+        crate::restores::plan(client.context(), "/shop", &selection).expect("a plan");
+    let stage = RestoreStage::Planned(transfers);
+    let work = Work::Restore(Restore { path: Some(path("shop")), skipped: Vec::new(), stage });
+    let command = services::Command::StartOperation(Box::new(Submission { work, digest: None }));
+    client.harness.request(&command).expect("accepted");
+}
+
+#[test]
+fn a_volume_that_is_being_restored_is_not_destroyed() {
+    let (removal, request) = ("POST removals/shop", json!({"volumes": "own"}));
+    let mut client = shop(&json!("host"));
+    restore(&mut client);
+    let (status, error) = client.send(removal, request.clone());
+    assert!(status == 409 && error.to_string().contains("restores the volume"), "{error}");
+
+    let mut client = shop(&json!("host"));
+    assert_eq!(client.send(removal, request).0, 200);
+    restore(&mut client);
+    client.harness.run(10, |_| ());
+    assert_eq!(client.get("operations/1")["state"], "cancelled");
+}
+
 #[test]
 fn a_restore_says_what_stops_and_has_the_verdict_of_its_transfers() {
     for fails in [true, false] {
         let mut client = shop(&json!("host"));
-        let selection = backup::api::Selection::default();
-        let (transfers, _) =
-            crate::restores::plan(client.context(), "/shop", &selection).expect("a plan");
-        let stage = RestoreStage::Planned(transfers);
-        let work = Work::Restore(Restore { path: Some(path("shop")), skipped: Vec::new(), stage });
-        let command =
-            services::Command::StartOperation(Box::new(Submission { work, digest: None }));
-        client.harness.request(&command).expect("accepted");
+        restore(&mut client);
         let plan = client.get("operations/1")["plan"].to_string();
         assert!(
             plan.contains("/shop/db stops") && plan.contains("/shop/data is replaced"),

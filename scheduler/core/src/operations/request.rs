@@ -10,8 +10,8 @@ use crate::event::Event;
 use crate::host::{Requester, View};
 use crate::model::operations::{Id, Operation, Plan, Submission, Target, Verdict, Work};
 use crate::model::releases::Stage;
-use crate::model::{Path, State};
-use crate::services::{Command, Rejection};
+use crate::model::{ActionKind, Path, State, Uuid};
+use crate::services::{Command, Rejection, monitor};
 
 /// The maximum number of running operations with one target.
 const RUNNING_MAX: usize = 8;
@@ -31,8 +31,8 @@ pub(super) enum Earlier {
     Unaffected,
     /// It already does this work, so the submission starts nothing.
     Joined(u64),
-    /// It ends with these actions.
-    Superseded(u64, Vec<Action>),
+    /// These end, after the actions.
+    Superseded(Vec<u64>, Vec<Action>),
 }
 
 /// Validates a submission without changing anything, so a dry run uses it too.
@@ -76,7 +76,8 @@ pub(crate) fn start(
         Earlier::Unaffected => Vec::new(),
         Earlier::Joined(running) => return Ok((running, Vec::new())),
         Earlier::Superseded(running, mut actions) => {
-            actions.push(ended(running, &target, Verdict::Superseded(number)));
+            let end = |earlier| ended(earlier, &target, Verdict::Superseded(number));
+            actions.extend(running.into_iter().map(end));
             actions
         }
     };
@@ -105,12 +106,39 @@ fn too_late(id: &Id, cause: &str) -> Rejection {
     Rejection::Conflict(format!("cannot cancel operation {id}: {cause}"))
 }
 
+/// Finds a step that a deployment has started, or a service with data that it has begun to update.
+fn data_changer(state: &State, deployment: Uuid) -> Option<&Path> {
+    let action = state.deployments.get(&deployment)?.actions().find(|action| {
+        state.service(&action.service).is_some_and(|service| {
+            let spec = &service.current.spec;
+            let has_data = monitor::writes_data(&spec.template) || service.has_anonymous_data();
+            let has_begun = service.rollout.is_none() || service.active_rollout().is_some();
+            has_begun
+                && match action.kind {
+                    ActionKind::Start => spec.lifecycle.step,
+                    ActionKind::Restart => spec.lifecycle.step || has_data,
+                    ActionKind::Scale | ActionKind::Stop => false,
+                }
+        })
+    });
+    action.map(|action| &action.service)
+}
+
 /// Returns the command that cancels a release. One that is deploying is rolled back.
 pub fn cancel_release(state: &State, project: &Path, number: u64) -> Result<Command, Rejection> {
     let id = Id::Release(project.clone(), number);
     let release = state.projects.get(project).and_then(|history| history.get(number));
     match &release.ok_or_else(|| Rejection::NotFound(format!("operation {id}")))?.stage {
-        Stage::Deploying(deployment) => Ok(Command::Rollback(*deployment)),
+        Stage::Deploying(deployment) => match data_changer(state, *deployment) {
+            None => Ok(Command::Rollback(*deployment)),
+            Some(service) => Err(too_late(
+                &id,
+                &format!(
+                    "the new version of {service} may have changed data; `mesolith compose rollback` returns to the \
+                     earlier release, and with --with-data to its data"
+                ),
+            )),
+        },
         own if own.is_pending() => Ok(Command::CancelOperation(id)),
         own if own.is_active() => Err(too_late(&id, "it is replacing the project's data")),
         _ => Err(too_late(&id, "it has ended")),

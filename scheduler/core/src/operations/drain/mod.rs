@@ -161,7 +161,7 @@ impl Driver for Drain {
             work.serving
                 .extend(drain.serving.iter().filter(|_| !self.options.stops_services).cloned());
             let actions = drain.cancel_move(state).filter(|_| self.options.stops_services);
-            earlier = Earlier::Superseded(operation.number, Vec::from_iter(actions));
+            earlier = Earlier::Superseded(vec![operation.number], Vec::from_iter(actions));
         }
         Ok(Admitted { target, plan, work: Work::Drain(work), earlier })
     }

@@ -17,7 +17,9 @@ use super::wait::{Done, Wait};
 use crate::event::{Event, apply};
 use crate::host::View;
 use crate::jobs;
-use crate::model::operations::{Absence, Deletions, Effect, Plan, Removal, Target, Verdict, Work};
+use crate::model::operations::{
+    Absence, Deletions, Effect, NamedVolume, Plan, Removal, Target, Verdict, Work,
+};
 use crate::model::releases::Stage;
 use crate::model::{Path, Service, State, Workload};
 use crate::services::secrets::in_use;
@@ -115,11 +117,16 @@ impl Removal {
         if let Some(release) = releases.find(|it| it.stage.is_pending()) {
             return Some(format!("release {} was requested meanwhile", release.number));
         }
-        let used = self.deletions.volumes.iter().find(|volume| {
-            let record = state.retained.get(&volume.id).filter(|it| !it.is_discarded);
-            record.is_some_and(|it| it.service != volume.owner || volumes::is_used(state, it))
-        });
-        used.map(|volume| format!("the volume {} is in use again", volume.name))
+        self.deletions.volumes.iter().find_map(|NamedVolume { owner, id, name }| {
+            let record = state.retained.get(id).filter(|it| !it.is_discarded)?;
+            if record.service != *owner || volumes::is_used(state, record) {
+                return Some(format!("the volume {name} is in use again"));
+            }
+            let labels = record.instance.reservation.as_ref()?;
+            let (number, _) =
+                state.platform.backups.active().find(|(_, it)| it.includes(labels))?;
+            Some(format!("transfer {number} moves or restores the volume {name}"))
+        })
     }
 
     /// Lists the workloads whose tasks, deployments or releases must end before the last step.
@@ -175,6 +182,33 @@ impl Removal {
         wipe.into_iter().chain(own.into_iter().map(Command::Platform)).collect()
     }
 
+    /// Joins a waiting removal that it repeats, and supersedes those that would destroy a volume that its plan keeps.
+    fn earlier(&self, state: &State) -> Earlier {
+        let running = || {
+            state.operations.running.values().filter_map(|other| match &other.work {
+                Work::Removal(own) if own.project == self.project => Some((other.number, own)),
+                _ => None,
+            })
+        };
+        let keeps = |destroyed: &NamedVolume| {
+            let is_it = |it: &Effect| matches!(it, Effect::VolumeKept { volume, .. } if *volume == destroyed.name);
+            self.kept.iter().any(is_it)
+        };
+        let contradicted = running().filter(|(_, other)| other.deletions.volumes.iter().any(keeps));
+        let contradicted: Vec<u64> = contradicted.map(|(number, _)| number).collect();
+        if !contradicted.is_empty() {
+            return Earlier::Superseded(contradicted, Vec::new());
+        }
+        let is_withdrawn = self.workloads().all(|workload| !exists(state, &workload));
+        let same = running().find(|(_, other)| {
+            is_withdrawn
+                && other.deletions == self.deletions
+                && !self.services.is_empty()
+                && self.services.is_subset(&other.services)
+        });
+        same.map_or(Earlier::Unaffected, |(number, _)| Earlier::Joined(number))
+    }
+
     fn plan(&self, state: &State, after: &State) -> Plan {
         let (project, deletions) = (&self.project, &self.deletions);
         let mut effects: Vec<Effect> = self.workloads().map(Effect::Removed).collect();
@@ -213,19 +247,11 @@ impl Driver for Removal {
         if let Some(cause) = self.reuse(&after) {
             return Err(Rejection::Conflict(format!("{cause}, so nothing was removed")));
         }
-        // A repetition follows the removal that is still waiting.
-        let is_withdrawn = self.workloads().all(|workload| !exists(state, &workload));
-        let same = state.operations.running.values().find(|other| {
-            matches!(&other.work, Work::Removal(running) if is_withdrawn
-                && (&running.project, &running.deletions) == (&self.project, &self.deletions)
-                && !self.services.is_empty()
-                && self.services.is_subset(&running.services))
-        });
         Ok(Admitted {
             target: Target::Path(self.project.clone()),
             plan: self.plan(state, &after),
             work: Work::Removal(Box::new(Self { kept: Vec::new(), ..self.clone() })),
-            earlier: same.map_or(Earlier::Unaffected, |running| Earlier::Joined(running.number)),
+            earlier: self.earlier(state),
         })
     }
 
