@@ -152,7 +152,7 @@ def check_site_settings(local: Local) -> None:
     if os.geteuid() == 0:
         # Root's cluster has a network, whose containers reach host ports.
         assert "would bypass the password" in local.deploy("shop/staff", "--host=staff.test", *guards, status=1)
-        others += "--network=cluster", "--port=http:8080"
+        others += "--network=cluster", "--port=http:8080", "-ePORT=8080"
     local.deploy("shop/staff", "--host=staff.test", *guards, *others, "--health-http=/only/staff.test", "--health-host=staff.test")
     wait("the route", lambda: send("staff.test").status == 200)
     headers = send("staff.test", "/" + "a" * 2000, **{"Accept-Encoding": "gzip"}).headers
