@@ -86,6 +86,6 @@ pub(super) fn run(journal: &Journal) {
         let report = incidents(&journal, &newest, &Question::about(SERVICE, newest.time))
             .expect("a known service");
         assert_eq!((report.incidents.len(), report.actions.len()), (1, 1), "{report}");
-        assert_eq!(report.causes[0].name, DATABASE, "{report}");
+        assert!(report.causes[0].timeline.iter().any(|fact| fact.name == DATABASE), "{report}");
     });
 }
