@@ -23,7 +23,7 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "scheduler/core",
         "mutation pattern template model stored event codec host reconciliation placement volumes preemption waits \
-         services jobs releases queue drain ingress engine",
+         services jobs releases queue drain operations ingress engine",
     ),
     ("scheduler/chronos", "schema template definition describe views statistics api"),
     ("scheduler/marathon", "schema definition views api events"),

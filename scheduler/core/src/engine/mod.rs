@@ -43,6 +43,7 @@ mod relocation;
 mod replicas;
 mod reservations;
 mod responses;
+mod review;
 mod search;
 mod sharing;
 mod shortlist;

@@ -132,7 +132,8 @@ routes! {
     /// List the copies of volumes that agents keep after restores and moves
     KEPT_COPIES = GET "api/backups/copies" [path], () => backup::kept::KeptCopies, Member, SMALL, Safe;
     /// Put kept copies in the place of their volumes, or undo the latest restore
-    RESTORE_KEPT_COPIES = POST "api/backups/reinstatements" [plan], backup::kept::Reinstatement => backups::Started, Member, SMALL, Repeated;
+    RESTORE_KEPT_COPIES = POST "api/backups/reinstatements" [plan], backup::kept::Reinstatement => backups::Started,
+        Member, SMALL, Repeated;
     /// Delete a kept copy
     DELETE_KEPT_COPY = DELETE "api/backups/copies/{copy}", () => (), Member, SMALL, Safe;
     /// Start to move the next volumes away from a host
