@@ -615,7 +615,7 @@ export type Operation = {
 };
 export type OperationPlan = { digest: string; effects: Array<PlannedEffect>; };
 export type OperationState = "running" | "succeeded" | "failed" | "cancelled" | "superseded" | "unknown";
-export type OperationWait = { code: string; text: string; };
+export type OperationWait = { blocked: boolean; code: string; text: string; };
 export type Operations = { operations: Array<Operation>; };
 export type Overlap = "skip" | "queue" | "replace" | "allow";
 export type Pace = { batch: number; minimumReady: Seconds; stopsFirst: boolean; };
@@ -1010,7 +1010,14 @@ export type Started = { deploymentId: string; version: string; };
 export type StartedOperation = { operation: string; };
 export type StartedRelease = { deploymentId?: string | null; isNew: boolean; release: number | null; version?: string | null; };
 export type StartedRun = { run: number; unsatisfiable?: string | null; };
-export type StartedTransfers = { atMs: number; skipped: Array<string>; transfers: Array<VolumeTransfer>; };
+export type StartedTransfers = {
+  atMs: number;
+  digest?: string | null;
+  effects?: Array<string>;
+  operation?: string | null;
+  skipped: Array<string>;
+  transfers: Array<VolumeTransfer>;
+};
 export type Step = { detail: string; ok: boolean; subject: string; };
 export type Sticky = "cookie" | "address";
 export type StoredSource = {

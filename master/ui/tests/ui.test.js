@@ -48,7 +48,8 @@ before(async () => {
   page.setDefaultTimeout(TIMEOUT_MS);
   page.on("pageerror", (error) => problems.push(error.message));
   page.on("console", (it) => /Content Security|Trusted/.test(it.text()) && problems.push(it.text()));
-  page.on("request", (it) => /^\/($|ui\/|health|files\/read)/.test(new URL(it.url()).pathname) || problems.push(it.url()));
+  const expected = /^\/($|ui\/|health|files\/read|api\/workloads\/drains\/)/;
+  page.on("request", (it) => expected.test(new URL(it.url()).pathname) || problems.push(it.url()));
 
   await cluster.start();
   agent = await cluster.addAgent("node-1", "cpus:4;mem:4096;disk:1000", "rack:a");

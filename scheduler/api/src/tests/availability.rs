@@ -71,7 +71,10 @@ fn a_drain_lists_only_visible_workloads_and_a_group_is_deleted() {
 
     let acls = std::sync::Arc::new(r#"{"permissive": false}"#.parse().expect("valid"));
     client.permissions = Rights::new(Some(acls), Some("guest".into()));
-    assert_eq!(client.get(&format!("/drains/{agent}")), json!({"workloads": []}));
+    assert_eq!(
+        client.get(&format!("/drains/{agent}")),
+        json!({"workloads": [], "waits": [], "operation": null})
+    );
     assert_eq!(client.send("DELETE /groups/shop", Value::Null).0, 403);
     client.permissions = Rights::ALL;
     client.apply("DELETE /groups/shop", Value::Null);

@@ -22,7 +22,7 @@ fn service((name, volumes): (&str, &[&str])) -> Value {
     };
     let mounts: Vec<_> = volumes.iter().map(mount).collect();
     let resources = json!({"cpus": 0.1, "mem": 32});
-    let container = json!({"image": {"name": name}, "resources": resources, "mounts": mounts});
+    let container = json!({"image": {"name": name, "runtime": "docker"}, "resources": resources, "mounts": mounts});
     json!({"id": name, "instances": 1, "template": {"containers": [container]}})
 }
 
