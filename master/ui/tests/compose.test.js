@@ -133,7 +133,7 @@ test("the dialogs that remove an application and its last service name all that 
   await see("Type /gone to destroy", "dialog");
   await review({ destroy: "/gone" });
   await see("/gone/web stops and is removed", "dialog");
-  await confirm();
+  await Promise.all([page.waitForRequest(/removals\/+gone\?.*plan=\w+/), confirm()]);
   await until(async () => (await read("operations?all=true")).operations.some((it) => it.kind === "removal" && it.state === "succeeded"));
   assert.deepEqual([(await read("services?prefix=/gone")).services, problems], [[], []]);
 });

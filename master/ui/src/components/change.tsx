@@ -39,10 +39,10 @@ export async function prepare<P = AnyPlan>(request: Request): Promise<Planned<P>
   return attempt(false).catch((error) => (error instanceof ApiError && error.isLocked ? attempt(true) : Promise.reject(error)));
 }
 
-/** Submits a request. A release is rejected unless it still has the plan that the user saw. */
+/** Submits a request. A release or another operation is rejected unless it still has the plan that the user saw. */
 export async function apply({ request, plan, supersedes }: Planned<unknown>): Promise<AnyStart> {
-  const { steps, version } = plan as AnyPlan;
-  const condition: Params = steps && version ? { ifVersion: version } : {};
+  const { steps, version, digest } = plan as AnyPlan;
+  const condition: Params = steps && version ? { ifVersion: version } : { plan: digest };
   return (await send<AnyStart>(request, { ...condition, force: supersedes ? "true" : null })) ?? {};
 }
 
@@ -97,7 +97,7 @@ function Steps({ label, subject, danger, fields, build, done, children, close }:
   const submit = (form: HTMLFormElement): void => {
     if (!step) return review(values(form));
     attempt(async () => {
-      const started = await apply(step.planned, { plan: step.planned.plan.digest });
+      const started = await apply(step.planned);
       close();
       done?.(started, step.form);
     });
