@@ -164,7 +164,8 @@ def check_site_settings(local: Local) -> None:
     local.run("secret", "set", "shop/staff", stdin="ann:second-password")
     wait("the new password", lambda: send("staff.test", login="ann:second-password").status == 200)
     assert send("staff.test").status == 401 and local.instances("shop/staff") == before
-    assert not [it for it in local.directory.rglob("*") if it.is_file() and b"second-password" in it.read_bytes()]
+    # The file of a network namespace is empty, and cannot be read.
+    assert not [it for it in local.directory.rglob("*") if it.is_file() and it.stat().st_size and b"second-password" in it.read_bytes()]
 
     assert "unknown timeout" in local.run("ingress", "configure", "--timeout=other=1s", status=1)
     assert "health path" in local.run("ingress", "configure", "--health-path=up", status=1)
