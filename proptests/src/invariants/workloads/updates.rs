@@ -107,11 +107,12 @@ impl Updates {
                     || task.to_string(),
                 )
             }
-            Event::RolloutFinished { .. } if is_update && fails_alone(&before, &current) => {
-                let is_unknown = after.instances.values().all(|instance| instance.is_adopted);
-                require(is_unknown, "an update with server errors never succeeds", || {
-                    id.to_string()
-                })
+            Event::RolloutFinished { .. }
+                if is_update
+                    && fails_alone(&before, &current)
+                    && after.instances.values().any(|instance| !instance.is_adopted) =>
+            {
+                require(false, "an update with server errors never succeeds", || id.to_string())
             }
             Event::RolloutFinished { .. } if is_update || is_first => {
                 let mut times = after.instances.values().filter_map(|instance| instance.ready_at);
