@@ -12,7 +12,9 @@ use agent_containers::storage::volume_directories::{
 use agent_model::volume::{DiskSource, Volume};
 use agent_sys::file::optional;
 use backup::orders;
+use backup::program::Watch;
 use backup::restic::{Repository, Snapshot};
+use task_tools::attributes::{self, Attributes};
 use tokio::sync::Semaphore;
 
 use super::host::{HOST_PATHS, Host, RECORDS, SHIFTED_FILES, SPARSE_FILES, component};
@@ -112,7 +114,7 @@ pub(super) fn restore(
         }
         work.check().and_then(|()| host.check_space(0))
     };
-    repository.restore(&snapshot.id, &extracted, &mut watch)?;
+    extract((&repository, snapshot), &extracted, &mut watch)?;
     for (volume, saved) in volumes {
         let path = extracted.join(RECORDS).join(HOST_PATHS).join(component(saved)?);
         if let (Some(path), None) = (optional(fs::read_to_string(path))?, &volume.host_path) {
@@ -133,6 +135,30 @@ pub(super) fn restore(
         shifts::undo(&data, &list(SHIFTED_FILES)?)?;
     }
     arrival.seal()
+}
+
+/// Extracts a snapshot into a new directory, or fails if its files would not get exactly their ACLs and extended attributes.
+fn extract(
+    (repository, snapshot): (&Repository, &Snapshot),
+    target: &Path,
+    watch: Watch<'_>,
+) -> io::Result<()> {
+    let parent = target.parent().unwrap_or(target);
+    // restic leaves the ACL that a file inherits.
+    Attributes::default().restore(parent)?;
+    repository.with_current_id(snapshot, watch, |id, watch| {
+        // restic silently drops what the filesystem does not support.
+        if !attributes::are_supported(parent)
+            && let Some(path) = repository.first_with_attributes(id, &mut *watch)?
+        {
+            return Err(io::Error::other(format!(
+                "{} has an ACL or extended attributes, which the filesystem of {} does not support; enable them there",
+                path.display(),
+                parent.display()
+            )));
+        }
+        repository.restore(id, target, watch)
+    })
 }
 
 /// Makes kept copies the data of an arrival.

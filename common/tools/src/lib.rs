@@ -4,6 +4,7 @@
 //! of any other command. An agent that lacks a tool fails as for any missing program.
 #![forbid(unsafe_code)]
 
+mod acl;
 pub mod archive;
 pub mod attributes;
 mod builtin;

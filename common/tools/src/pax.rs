@@ -1,6 +1,6 @@
 //! Rewrites PAX records whose values contain a line feed, which the `tar` crate cannot parse.
 //!
-//! Such extended attributes become base64 records, and such names become GNU long names.
+//! Such extended attributes become base64 records, such names become GNU long names, and the entries of ACLs are separated by commas.
 
 use std::io::{self, Cursor, Read};
 
@@ -10,6 +10,7 @@ use tar::{EntryType, Header};
 
 pub(crate) const XATTR: &[u8] = b"SCHILY.xattr.";
 pub(crate) const ENCODED_XATTR: &[u8] = b"MESOLITH.xattr.";
+pub(crate) const ACL: &[u8] = b"SCHILY.acl.";
 const BLOCK: usize = 512;
 const HEADER_BYTES_MAX: u64 = 1 << 20;
 /// The offset of the continuation flag in a GNU sparse extension block.
@@ -89,6 +90,10 @@ impl<R: Read> PaxFilter<R> {
                     [ENCODED_XATTR, name, b"=", BASE64_STANDARD.encode(value).as_bytes(), b"\n"]
                         .concat();
                 kept.extend(format!("{:09} ", pair.len() + 10).bytes().chain(pair));
+            } else if key.starts_with(ACL) {
+                let line = record[..record.len() - 1].iter();
+                kept.extend(line.map(|byte| if *byte == b'\n' { b',' } else { *byte }));
+                kept.push(b'\n');
             } else if key == b"path" {
                 entries.extend(entry(EntryType::GNULongName, value));
             } else if key == b"linkpath" {

@@ -1,13 +1,15 @@
 //! Tests of copies between two local directories.
 
 use std::fs;
-use std::io;
+use std::io::{self, Write};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use super::archive::{Destination, Source};
+use super::archive::{Destination, Purpose, Source};
 
 fn extract(mut archive: &[u8], name: Option<String>, to: &Path) -> io::Result<()> {
-    Destination { path: to.display().to_string(), name, keeps_owners: false }.extract(&mut archive)
+    let path = to.display().to_string();
+    Destination { path, name, keeps_owners: false, purpose: Purpose::Copy }.extract(&mut archive)
 }
 
 fn archive_of(path: &Path) -> (Vec<u8>, Option<String>) {
@@ -89,7 +91,7 @@ fn only_permitted_attributes_are_restored_and_only_with_the_owners() {
         header.set_metadata(&fs::metadata(".").expect("a directory"));
         header.set_entry_type(kind);
         header.set_size(0);
-        attributes.append(&mut archive).expect("archived");
+        attributes.append(&mut header, &mut archive).expect("archived");
         archive.append_data(&mut header, name, io::empty()).expect("archived");
     }
     let archive = archive.into_inner().expect("archived");
@@ -98,7 +100,8 @@ fn only_permitted_attributes_are_restored_and_only_with_the_owners() {
         let flags = rustix::fs::XattrFlags::empty();
         let is_supported = rustix::fs::setxattr(work.path(), "user.probe", b"", flags).is_ok();
         let (path, name) = (work.path().display().to_string(), Some("a".into()));
-        Destination { path, name, keeps_owners }.extract(&mut &archive[..]).expect("extracted");
+        let destination = Destination { path, name, keeps_owners, purpose: Purpose::Copy };
+        destination.extract(&mut &archive[..]).expect("extracted");
         for path in ["a", "a/file"].map(|it| work.path().join(it)) {
             let read = |name: &str| {
                 let mut value = [0_u8; 64];
@@ -109,4 +112,78 @@ fn only_permitted_attributes_are_restored_and_only_with_the_owners() {
             assert_eq!((read("user.note"), read("trusted.overlay.opaque")), (expected, None));
         }
     }
+}
+
+const ACCESS: &str = "system.posix_acl_access";
+const DEFAULT: &str = "system.posix_acl_default";
+const SHARED: &str = "user::rwx,user:1234:rw-,group::---,mask::rw-,other::---";
+
+fn set_acl(path: &Path, name: &str) -> bool {
+    let value = super::acl::Acl::parse(SHARED).expect("an ACL").encode();
+    rustix::fs::setxattr(path, name, &value, rustix::fs::XattrFlags::empty()).is_ok()
+}
+
+/// Returns the mode of a file, its ACLs and its attribute `user.a=b`.
+fn permissions(path: &Path) -> (u32, [Option<Vec<u8>>; 3]) {
+    let read = |name: &str| {
+        let mut value = [0_u8; 256];
+        let length = rustix::fs::getxattr(path, name, &mut value[..]).ok()?;
+        Some(value[..length].to_vec())
+    };
+    (path.metadata().expect("a file").mode() & 0o7777, [ACCESS, DEFAULT, "user.a=b"].map(read))
+}
+
+#[test]
+fn acls_are_restored_exactly_and_a_copy_without_them_grants_no_more() {
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let at = |name: &str| work.path().join(name);
+    for directory in ["a/b", "extracted", "copied", "restored/a/b"] {
+        fs::create_dir_all(at(directory)).expect("created");
+    }
+    for file in ["a/b/shared", "a/b/plain"] {
+        fs::write(at(file), "text").expect("written");
+    }
+    let acls = [("a", ACCESS), ("a/b", ACCESS), ("a/b", DEFAULT), ("a/b/shared", ACCESS)];
+    // The files that are extracted there must not inherit this.
+    if !acls.iter().chain(&[("extracted", DEFAULT)]).all(|(path, name)| set_acl(&at(path), name)) {
+        return io::stderr().write_all(b"\nSKIPPED: requires ACLs\n").expect("written");
+    }
+    rustix::fs::setxattr(at("a/b/shared"), "user.a=b", b"1\n", rustix::fs::XattrFlags::empty())
+        .expect("set");
+    let ((archive, name), parent) = (archive_of(&at("a")), permissions(&at("restored/a")));
+    for (path, purpose) in [
+        ("extracted", Purpose::Extract),
+        ("copied", Purpose::Copy),
+        ("restored", Purpose::Restore { parents: 1 }),
+    ] {
+        let (path, name) = (at(path).display().to_string(), name.clone());
+        let destination = Destination { path, name, keeps_owners: false, purpose };
+        destination.extract(&mut &archive[..]).expect("extracted");
+    }
+    for path in ["a", "a/b", "a/b/shared", "a/b/plain"] {
+        let original = permissions(&at(path));
+        assert_eq!(permissions(&at("extracted").join(path)), original, "{path}");
+        let expected = if path == "a" { &parent } else { &original };
+        assert_eq!(&permissions(&at("restored").join(path)), expected, "{path}");
+    }
+    assert_eq!(permissions(&at("a/b/shared")).0, 0o760);
+    assert_eq!(permissions(&at("copied/a/b/shared")), (0o700, [None, None, None]));
+}
+
+#[test]
+fn a_file_whose_acl_cannot_be_set_is_not_restored() {
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let (mut archive, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
+    header.set_size(0);
+    header.set_mode(0o660);
+    // The kernel rejects a named entry without a mask.
+    let acl = b"user::rw-\nuser:7:rw-\ngroup::---\nother::---\n";
+    archive.append_pax_extensions([("SCHILY.acl.access", &acl[..])]).expect("archived");
+    archive.append_data(&mut header, "file", io::empty()).expect("archived");
+    let (archive, path) = (archive.into_inner().expect("archived"), work.path().display());
+    let (path, name) = (path.to_string(), Some("file".into()));
+    let destination = Destination { path, name, keeps_owners: false, purpose: Purpose::Extract };
+    let error = destination.extract(&mut &archive[..]).expect_err("rejected").to_string();
+    assert!(error.contains("cannot set the ACL"), "{error}");
+    assert_eq!(fs::read_dir(work.path()).expect("a directory").count(), 0);
 }

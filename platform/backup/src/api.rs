@@ -13,7 +13,9 @@ pub const RECOVERY_FILE: &str = "recovery.json";
 
 /// The header of an extracted file's response with the time of its backup.
 pub const BACKUP_TIME_HEADER: &str = "mesolith-backup-time";
-/// The header of such a response that lacks the requested extended attributes of its top entry.
+/// The header of such a response with the number of directories that its archive has above the file.
+pub const PARENTS_HEADER: &str = "mesolith-parents";
+/// The header with which a master of the previous release omits the extended attributes of the archive's top entry.
 pub const LACKS_ATTRIBUTES_HEADER: &str = "mesolith-lacks-attributes";
 
 /// The names of the subjects that are not volumes.

@@ -6,7 +6,7 @@ use std::io;
 use serde::{Deserialize, Serialize};
 
 use crate::program::Watch;
-use crate::restic::Repository;
+use crate::restic::{Repository, Snapshot};
 use crate::tags::{EPOCH, INCOMPLETE, tag};
 
 /// A snapshot, as `restic snapshots` shows it.
@@ -63,6 +63,29 @@ impl Repository {
         }
         listed.reverse();
         Ok(listed)
+    }
+
+    /// Runs `read` with the id of a snapshot. If that fails and `restic tag` has given the snapshot another id, it runs again.
+    pub fn with_current_id<T>(
+        &self,
+        snapshot: &Snapshot,
+        watch: Watch<'_>,
+        mut read: impl FnMut(&str, Watch<'_>) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let error = match read(&snapshot.id, &mut *watch) {
+            Ok(result) => return Ok(result),
+            Err(error) => error,
+        };
+        // restic's message for a missing snapshot depends on its version and on the command.
+        if watch().is_err() || self.has_snapshot(&snapshot.id).unwrap_or(true) {
+            return Err(error);
+        }
+        let ids = || [&snapshot.id].into_iter().chain(&snapshot.original);
+        let listed = self.snapshots(&mut *watch)?;
+        match listed.iter().find(|it| ids().any(|id| it.is(id))) {
+            Some(renamed) => read(&renamed.id, watch),
+            None => Err(error),
+        }
     }
 
     /// Lists the ids of all snapshots, without reading them.

@@ -3,11 +3,11 @@
 //! `cluster` has the journal, the keys and the pushed images, and only masters can open it. `volumes` has a password that is
 //! derived from the recovery key, so that agents do not learn that key.
 
-mod attributes;
 mod creation;
 pub mod files;
 #[cfg(test)]
 mod tests;
+mod tree;
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::tree::Node;
 use crate::credentials::{Pruning, is_credential, with_login};
 use crate::measure::measure;
 use crate::pipe::Pipe;
@@ -81,6 +82,9 @@ pub struct Snapshot {
     /// For volumes, the disk space that their files occupy. A snapshot without a description does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub allocated_bytes: Option<u64>,
+    /// For a restore, its first id, if `restic copy` or `restic tag` has changed that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub original: Option<String>,
 }
 
 impl std::fmt::Debug for Secrets {

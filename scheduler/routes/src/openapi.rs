@@ -109,7 +109,10 @@ fn parameters(route: &Route) -> Vec<Value> {
                 "The maximum number of tasks at a time; by default that of the definition.",
             ),
             "latest" => ("boolean", "Uses the job's latest definition instead of the run's."),
-            "attributes" => ("boolean", "Includes extended attributes, as PAX records in base64."),
+            "attributes" => {
+                ("boolean", "Has no effect: the archive always has ACLs and attributes.")
+            }
+            "parents" => ("integer", "The number of directories above the file that are included."),
             "recreate" => ("string", "The id of a service that gets new containers; repeatable."),
             "renew" => ("string", "Like `recreate`, with new anonymous volumes."),
             "origin" => {

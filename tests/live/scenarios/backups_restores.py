@@ -18,8 +18,11 @@ FILES = """cd /a; mkdir -p docs/empty; echo one >docs/one; ln -s one docs/link; 
 touch -d '2001-02-03 04:05:06' docs/one; echo old >note"""
 DESCRIBE = "cd /a/docs; stat -c '%N %u %g %a %F' *; stat -c %Y one; cat one"
 BIND_SERVICE = struct.pack("<5I", 2 << 24, 1 << 10, 0, 0, 0)
-ATTRIBUTES = {"docs/one": {"user.note": b"two\nlines\0", "user.empty": b"", "security.capability": BIND_SERVICE},
-              "docs": {"user.top": b"1"}, "docs/empty": {"user.inner": b"2"}}
+# user::rw-,user:1234:r--,group::---,mask::r--,other::---
+ACL = struct.pack("<I" + "HHi" * 5, 2, 1, 6, -1, 2, 4, 1234, 4, 0, -1, 16, 4, -1, 32, 0, -1)
+ATTRIBUTES = {"docs/one": {"user.note": b"two\nlines\0", "user.empty": b"", "security.capability": BIND_SERVICE,
+                           "system.posix_acl_access": ACL},
+              "docs": {"user.top": b"1", "system.posix_acl_default": ACL}, "docs/empty": {"user.inner": b"2"}}
 
 
 def volume_of(shop: Shop) -> Path:
@@ -72,16 +75,19 @@ def run(mesolith: str, _: Random) -> None:
 
 def check_files(shop: Shop, files: str) -> None:
     sh(shop, "rm -r /a/docs; echo new >/a/note")
-    assert shop.compose("restore", "--path=db:/a/docs/one", status=1) and sh(shop, "test ! -e /a/docs") == ""
+    shop.compose("restore", "--path=db:/a/docs/one")
+    assert sh(shop, "cat /a/docs/*; chmod 777 /a/docs") == "one\n" and os.getxattr(volume_of(shop) / "docs", "user.top") == b"1"
     shop.compose("restore", "--path=db:/a/docs")
     assert sh(shop, DESCRIBE + "; cat /a/note") == files + "new\n"
-    assert attributes(shop) == ATTRIBUTES, attributes(shop)
+    assert attributes(shop) == ATTRIBUTES and sh(shop, "stat -c %a /a/docs") == "755\n", attributes(shop)
     sh(shop, "echo changed >/a/docs/one; chown 0 /a/docs/one")
     shop.compose("restore", "--path=db:/a/docs/one")
     assert sh(shop, DESCRIBE) == files and attributes(shop) == ATTRIBUTES, attributes(shop)
     shop.run("backup", "extract", "/team/shop/data", "note", "old-note")
     shop.run("backup", "extract", "/team/shop/data", "/", "all")
     assert [(shop.directory / it).read_text() for it in ("old-note", "all/docs/link")] == ["old\n", "one\n"]
+    extracted = shop.directory / "all/docs/one"
+    assert os.getxattr(extracted, "system.posix_acl_access") == ACL and "security.capability" not in os.listxattr(extracted)
     for path, cause in [("absent", "has no absent"), ("../x", "'..'"), ("docs/link", "neither")]:
         assert cause in shop.run("backup", "extract", "/team/shop/data", path, "none", status=1)
     assert "no named volume" in shop.compose("restore", "--path=db:/etc/passwd", status=1)

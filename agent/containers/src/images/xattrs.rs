@@ -1,36 +1,19 @@
 //! Copies the extended attributes that the files of an image keep.
 
-use std::ffi::OsStr;
 use std::io;
-use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use rustix::buffer::spare_capacity;
-use rustix::fs::{lgetxattr, llistxattr};
-use rustix::io::Errno;
-use task_tools::attributes::{Attributes, is_kept};
+use task_tools::attributes::Attributes;
 
-/// Longest value, and longest list of names (`XATTR_SIZE_MAX`, `XATTR_LIST_MAX`).
-const BYTES_MAX: usize = 64 << 10;
-
-/// Copies the attributes of one file to another.
+/// Copies the attributes of one file to another. A symlink has none.
 pub(super) fn copy(from: &Path, to: &Path) -> io::Result<()> {
-    let (mut names, mut attributes) = (Vec::with_capacity(BYTES_MAX), Attributes::default());
-    match llistxattr(from, spare_capacity(&mut names)) {
-        Err(Errno::NOTSUP) => return Ok(()),
-        listed => listed?,
-    };
-    for name in names.split(|byte| *byte == 0).filter(|name| is_kept(name)) {
-        let mut value = Vec::with_capacity(BYTES_MAX);
-        lgetxattr(from, OsStr::from_bytes(name), spare_capacity(&mut value))?;
-        attributes.add(name, value);
-    }
-    attributes.set(to)
+    if from.is_symlink() { Ok(()) } else { Attributes::read(from)?.set_permitted(to) }
 }
 
 #[cfg(test)]
 mod tests {
-    use rustix::fs::{XattrFlags, lsetxattr};
+    use rustix::fs::{XattrFlags, lgetxattr, llistxattr, lsetxattr};
+    use rustix::io::Errno;
 
     use super::*;
 
@@ -52,7 +35,7 @@ mod tests {
         let mut archive = tar::Archive::new(&packed[..]);
         let mut entry = archive.entries().expect("entries").next().expect("one").expect("read");
         entry.unpack(&unpacked).expect("extracted");
-        Attributes::of(&mut entry).and_then(|it| it.set(&unpacked)).expect("set");
+        Attributes::of_layer(&mut entry).and_then(|it| it.set_permitted(&unpacked)).expect("set");
         std::fs::write(&copied, "").expect("written");
         copy(&unpacked, &copied).expect("copied");
         if lsetxattr(work.path(), "user.note", b"x", XattrFlags::empty()) == Err(Errno::NOTSUP) {

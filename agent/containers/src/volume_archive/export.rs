@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use agent_sys::file::proc_fd_path;
 use tar::{Builder, EntryType, Header};
+use task_tools::attributes::Attributes;
 
 use crate::storage::volume_content::STAGING;
 
@@ -31,14 +32,14 @@ pub fn owners(volume: &Path) -> io::Result<BTreeSet<u32>> {
     Ok(owners)
 }
 
-/// Appends a volume's files to an archive, without its end. `check` can reject a file by its metadata.
+/// Appends a volume's directory and its files to an archive, without its end. `check` can reject a file by its metadata.
 pub fn export<W: Write>(
     volume: &Path,
     archive: &mut Builder<W>,
     mut check: impl FnMut(&Metadata) -> io::Result<()>,
 ) -> io::Result<()> {
     let mut linked: HashMap<(u64, u64), PathBuf> = HashMap::new();
-    walk(volume, Path::new(""), &mut |path, file, metadata| {
+    let mut append = |path: &Path, file: &File, metadata: &Metadata| -> io::Result<()> {
         check(metadata)?;
         let (kind, mut header) = (metadata.file_type(), header(metadata));
         if kind.is_dir() || kind.is_fifo() {
@@ -47,6 +48,7 @@ pub fn export<W: Write>(
             } else {
                 EntryType::Fifo
             });
+            Attributes::read(&proc_fd_path(file))?.append(&mut header, archive)?;
             return archive.append_data(&mut header, path, io::empty());
         }
         if kind.is_symlink() {
@@ -69,8 +71,12 @@ pub fn export<W: Write>(
         header.set_size(metadata.len());
         // The content must have the header's size, even if a task changes the file meanwhile.
         let content = File::open(proc_fd_path(file))?.chain(io::repeat(0)).take(metadata.len());
+        Attributes::read(&proc_fd_path(file))?.append(&mut header, archive)?;
         archive.append_data(&mut header, path, content)
-    })
+    };
+    let root = File::open(volume)?;
+    append(Path::new("./"), &root, &root.metadata()?)?;
+    walk(volume, Path::new(""), &mut append)
 }
 
 /// Appends a link with its exact target, which `append_link` of the `tar` crate would normalize if it is short.

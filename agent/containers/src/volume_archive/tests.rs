@@ -3,9 +3,13 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::Path;
 
+use rustix::fs::{XattrFlags, getxattr, setxattr};
+
 use super::{StagedImport, export};
 
 fn archive(volume: &Path) -> Vec<u8> {
+    // Every import changes this time.
+    fs::File::open(volume).and_then(|it| it.set_modified(std::time::UNIX_EPOCH)).expect("set");
     let mut builder = tar::Builder::new(Vec::new());
     export(volume, &mut builder, |_| Ok(())).expect("exported");
     builder.into_inner().expect("finished")
@@ -76,4 +80,66 @@ fn an_archive_cannot_write_through_a_symlink() {
     builder.append_data(&mut header, "out/file", io::empty()).expect("appended");
     let _ = import(target.path(), &builder.into_inner().expect("finished"), 1 << 20);
     assert_eq!(fs::read_dir(outside.path()).expect("a directory").count(), 0);
+}
+
+/// `user::rwx,user:1234:r-x,group::---,mask::r-x,other::---`, as Linux stores it.
+const ACL: &[u8] =
+    b"\x02\0\0\0\x01\0\x07\0\xff\xff\xff\xff\x02\0\x05\0\xd2\x04\0\0\x04\0\0\0\xff\xff\xff\xff\
+    \x10\0\x05\0\xff\xff\xff\xff\x20\0\0\0\xff\xff\xff\xff";
+const NAMES: [&str; 3] = ["system.posix_acl_access", "system.posix_acl_default", "user.note"];
+
+fn attribute(path: &Path, name: &str) -> Option<Vec<u8>> {
+    let mut value = [0_u8; 256];
+    let length = getxattr(path, name, &mut value[..]).ok()?;
+    Some(value[..length].to_vec())
+}
+
+#[test]
+fn an_import_restores_acls_attributes_and_the_root() {
+    let (source, target) = (volume(&[("db/shared", b"1"), ("db/plain", b"2")]), volume(&[]));
+    let (from, to) = (source.path(), target.path());
+    fs::set_permissions(from, Permissions::from_mode(0o1700)).expect("set");
+    let [access, default, note] = NAMES;
+    for (path, name, value) in [
+        (from.to_owned(), access, ACL),
+        (from.join("db"), default, ACL),
+        (from.join("db/shared"), access, ACL),
+        (from.join("db/shared"), note, b"two\nlines"),
+        (to.to_owned(), default, ACL),
+    ] {
+        if setxattr(path, name, value, XattrFlags::empty()).is_err() {
+            return agent_sys::testing::skip("requires ACLs");
+        }
+    }
+    import(to, &archive(from), 1 << 20).expect("imported");
+    let describe = |path: &Path| {
+        (path.metadata().expect("a file").mode(), NAMES.map(|name| attribute(path, name)))
+    };
+    for path in [".", "db", "db/shared", "db/plain"] {
+        assert_eq!(describe(&to.join(path)), describe(&from.join(path)), "{path}");
+    }
+    assert_eq!(describe(to).0 & 0o7777, 0o1750);
+}
+
+#[test]
+fn an_import_sets_no_reserved_attribute_and_rejects_an_invalid_acl() {
+    let with = |records: &[(&str, &[u8])]| {
+        let (mut builder, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
+        header.set_metadata(&fs::metadata(".").expect("a directory"));
+        header.set_size(0);
+        for name in ["./", "inner"] {
+            builder.append_pax_extensions(records.iter().copied()).expect("appended");
+            builder.append_data(&mut header, name, io::empty()).expect("appended");
+        }
+        builder.into_inner().expect("finished")
+    };
+    let target = volume(&[("kept", b"old")]);
+    let invalid = with(&[("SCHILY.acl.access", b"user::rwx,user:7:rwx")]);
+    import(target.path(), &invalid, 1 << 20).expect_err("rejected");
+    assert!(target.path().join("kept").exists());
+    for name in ["trusted.mesolith.began", "security.mesolith"] {
+        let reserved = with(&[(&format!("SCHILY.xattr.{name}"), b"12345678")]);
+        import(target.path(), &reserved, 1 << 20).expect("imported");
+        assert_eq!([".", "inner"].map(|it| attribute(&target.path().join(it), name)), [None, None]);
+    }
 }

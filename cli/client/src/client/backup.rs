@@ -28,27 +28,26 @@ impl Leader {
         Ok(BodyReader { body: response.into_body(), chunk: Bytes::new() })
     }
 
-    /// Like [`Self::backup`], for files of a volume's backup. Also returns the time of that backup, and whether
-    /// requested attributes are missing.
+    /// Like [`Self::backup`], for files of a volume's backup. Also returns the time of that backup, and the number of
+    /// directories that the archive has above the file.
     pub(crate) async fn backup_files(
         &self,
         request: &routes::Request,
-    ) -> anyhow::Result<(impl Read + use<>, u64, bool)> {
-        let headers = [("accept", routes::types::PROBLEM_JSON)];
-        let (address, response) =
-            self.request((http::Method::GET, &request.target()), &headers, &[]).await?;
-        let time = response.headers().get(backup::api::BACKUP_TIME_HEADER);
-        let Some(at_ms) = time.and_then(|it| it.to_str().ok()?.parse().ok()) else {
+    ) -> anyhow::Result<(impl Read + use<>, u64, usize)> {
+        let (headers, target) = ([("accept", routes::types::PROBLEM_JSON)], request.target());
+        let sent = Box::pin(self.request((http::Method::GET, &target), &headers, &[]));
+        let (address, response) = super::http::long_running(sent).await?;
+        let number = |name: &str| response.headers().get(name)?.to_str().ok()?.parse::<u64>().ok();
+        let parents = number(backup::api::PARENTS_HEADER).unwrap_or(0) as usize;
+        let Some(at_ms) = number(backup::api::BACKUP_TIME_HEADER) else {
             super::typed::accepted(&address, response).await?;
             anyhow::bail!("{address} has not named the backup; send the request to the leader");
         };
-        let lacks_attributes =
-            response.headers().contains_key(backup::api::LACKS_ATTRIBUTES_HEADER);
-        Ok((
-            BodyReader { body: response.into_body(), chunk: Bytes::new() },
-            at_ms,
-            lacks_attributes,
-        ))
+        anyhow::ensure!(
+            !response.headers().contains_key(backup::api::LACKS_ATTRIBUTES_HEADER),
+            "{address} cannot read the file's extended attributes; upgrade the masters"
+        );
+        Ok((BodyReader { body: response.into_body(), chunk: Bytes::new() }, at_ms, parents))
     }
 }
 

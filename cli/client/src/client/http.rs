@@ -15,6 +15,8 @@ use super::trust;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for a response's status line and headers.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// That timeout for a request that waits for the storage of backups.
+const LONG_RESPONSE_TIMEOUT: Duration = Duration::from_secs(3600);
 /// Timeout for the body of a non-streaming response.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum size of a buffered response body.
@@ -63,6 +65,15 @@ pub(super) async fn post(
     request(address, (Method::POST, path), headers, body).await
 }
 
+tokio::task_local! {
+    static RESPONSE_TIMEOUT_OVERRIDE: Duration;
+}
+
+/// Runs requests whose work takes many round trips to an outside server. The master limits each of its steps.
+pub(super) async fn long_running<T>(requests: impl Future<Output = T>) -> T {
+    RESPONSE_TIMEOUT_OVERRIDE.scope(LONG_RESPONSE_TIMEOUT, requests).await
+}
+
 /// Sends one request, with a timeout for the response head.
 pub(super) async fn request(
     address: &Address,
@@ -71,7 +82,8 @@ pub(super) async fn request(
     body: Vec<u8>,
 ) -> Result<HttpResponse, HttpError> {
     let exchange = exchange(address, (method, path), headers, Full::new(Bytes::from(body)));
-    timeout(RESPONSE_TIMEOUT, exchange).await.map_err(|_| HttpError::Silent(address.clone()))?
+    let limit = RESPONSE_TIMEOUT_OVERRIDE.try_with(|it| *it).unwrap_or(RESPONSE_TIMEOUT);
+    timeout(limit, exchange).await.map_err(|_| HttpError::Silent(address.clone()))?
 }
 
 /// Reads the complete body of a response.

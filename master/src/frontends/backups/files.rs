@@ -4,11 +4,14 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use backup::api::{BACKUP_TIME_HEADER, LACKS_ATTRIBUTES_HEADER, Selection};
-use http::{HeaderValue, Response};
+use backup::api::{BACKUP_TIME_HEADER, PARENTS_HEADER, Selection};
+use backup::program::Watch;
+use backup::restic::{Node, Repository, Snapshot};
+use http::Response;
 use platform_state::audit::Access;
 use platform_state::backups::{Policy, Source};
 use scheduler_api::Context;
+use scheduler_render::timestamp;
 use statemachine::Time;
 use tokio::sync::Semaphore;
 
@@ -16,13 +19,16 @@ use super::restore;
 use crate::frontends::http::body::{ApiError, Body};
 use crate::frontends::http::call::Call;
 use crate::frontends::http::{archive, audit};
-use crate::service::backups::settings;
+use crate::service::backups::{agents, settings, worker};
 use crate::service::master::Master;
 
 /// Each download runs restic on the leader, which holds the repository's index in memory.
 static DOWNLOADS: Semaphore = Semaphore::const_new(2);
 /// How long restic may take to find the file.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(60);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(300);
+/// How many older backups are searched for a missing file, and for how long.
+const OLDER_MAX: usize = 100;
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long restic may return no data.
 const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 
@@ -33,6 +39,8 @@ struct Saved {
     at: Time,
     id: Arc<str>,
     owner: Arc<str>,
+    /// The volume's earlier backups, newest first.
+    older: Vec<(Arc<str>, Time)>,
 }
 
 /// Chooses and authorizes the backup as a restore of the volume would.
@@ -43,7 +51,13 @@ fn choose(context: Context<'_>, selection: &Selection) -> Result<Saved, ApiError
         let Source::Backup { snapshot, at, .. } = &transfer.source else { return None };
         let (volume, id) = transfer.volumes.iter().find(|(it, _)| it.describe() == name)?;
         let policy = context.state.platform.backups.policy.clone()?;
+        let catalog = context.state.platform.backups.catalog.values().rev();
+        let older = catalog.filter(|backup| {
+            let mut volumes = backup.volumes().iter();
+            backup.at < *at && volumes.any(|it| it.id() == &**id && it.describe() == name)
+        });
         Some(Saved {
+            older: older.take(OLDER_MAX).map(|it| (it.snapshot.clone(), it.at)).collect(),
             policy,
             snapshot: snapshot.clone(),
             at: *at,
@@ -56,15 +70,14 @@ fn choose(context: Context<'_>, selection: &Selection) -> Result<Saved, ApiError
     })
 }
 
-/// Returns the path within the volume, and the name of the archive's top entry. That is empty for a directory's content.
-fn split(file: &str) -> Result<(String, String), ApiError> {
+/// Returns the path within the volume, and whether it stands for a directory's content.
+fn split(file: &str) -> Result<(String, bool), ApiError> {
     let parts: Vec<&str> = file.split('/').filter(|it| !["", "."].contains(it)).collect();
     if parts.contains(&"..") || file.contains('\0') {
         return Err(ApiError::BadRequest("the path of a file cannot contain '..' or NUL".into()));
     }
-    let is_content = file.trim_end_matches('/').ends_with("/.");
-    let name = parts.last().filter(|_| !is_content).copied().unwrap_or_default();
-    Ok((parts.iter().flat_map(|it| ["/", it]).collect(), name.to_owned()))
+    let is_content = parts.is_empty() || file.trim_end_matches('/').ends_with("/.");
+    Ok((parts.iter().flat_map(|it| ["/", it]).collect(), is_content))
 }
 
 fn selection(call: &Call<'_>) -> Result<Selection, ApiError> {
@@ -79,7 +92,9 @@ fn selection(call: &Call<'_>) -> Result<Selection, ApiError> {
 pub(super) async fn handle(call: &Call<'_>) -> Result<Response<Body>, ApiError> {
     call.term()?;
     let file = call.query("file").unwrap_or_default();
-    let (inner, name) = split(&file)?;
+    let (inner, is_content) = split(&file)?;
+    let parents = call.query("parents").map_or(Ok(0), |it| it.parse::<usize>());
+    let parents = parents.map_err(|_| ApiError::BadRequest("'parents' must be a number".into()))?;
     let selection = selection(call)?;
     let detail = format!("backup of {}: {file}", selection.volume.as_deref().unwrap_or_default());
     let saved = call.read(move |_: &Master, context| choose(context, &selection)).await??;
@@ -94,50 +109,68 @@ pub(super) async fn handle(call: &Call<'_>) -> Result<Response<Body>, ApiError> 
     };
     audit::granted(call.master, call.parts, access).await?;
     let repository = settings::volumes(call.master, &saved.policy).map_err(ApiError::Conflict)?;
-    let (own, snapshot, path) =
-        (repository.clone(), saved.snapshot.clone(), format!("/{}{inner}", saved.id));
-    let has_attributes = call.query("attributes").is_some_and(|it| it != "false");
-    let needs_top = has_attributes && !name.is_empty();
-    let lookup = tokio::task::spawn_blocking(move || {
-        let began = Instant::now();
-        let mut watch = || within(began, LOOKUP_TIMEOUT);
-        let node = own.node(&snapshot, &path, &mut watch);
-        let is_wanted = needs_top && matches!(node, Ok(Some(_)));
-        (node, is_wanted.then(|| own.attributes(&snapshot, &path, &mut watch)), permit)
+    let snapshot = Snapshot {
+        id: saved.snapshot.to_string(),
+        original: agents::original_id(call.master, &saved.snapshot),
+        ..Snapshot::default()
+    };
+    let (own, at, path) = (repository.clone(), saved.at, format!("/{}{inner}", saved.id));
+    let lookup = worker::run(move |watch| {
+        Ok((look_up(&own, (&snapshot, &saved.older), &path, watch)?, permit))
     });
     let unreadable =
         |error: io::Error| ApiError::BadGateway(format!("cannot read the backup: {error}"));
-    let (node, top, permit) = lookup.await.map_err(|error| unreadable(error.into()))?;
-    let node = node.map_err(unreadable)?;
-    let node = node.ok_or_else(|| ApiError::Unknown(format!("the backup has no {file}")))?;
-    if !node.is_directory() && (!node.is_file() || name.is_empty()) {
+    let (found, permit) = lookup.await.map_err(unreadable)?;
+    let (snapshot, mut nodes) = found.map_err(|remedy| {
+        ApiError::Unknown(format!("the backup from {} has no {file}{remedy}", timestamp(at)))
+    })?;
+    if !nodes.last().is_some_and(|it| it.is_directory() || it.is_file() && !is_content) {
         return Err(ApiError::BadRequest(format!(
             "{file} is neither a regular file nor a directory; name the directory that has it"
         )));
     }
-    // The content is worth more than its attributes.
-    let top = top.transpose().inspect_err(|error| {
-        tracing::warn!(%error, "cannot read the extended attributes of a file in a backup");
-    });
-    let (at, lacks_attributes) = (saved.at, top.is_err());
-    let attributes = has_attributes.then(|| top.ok().flatten().unwrap_or_default());
+    // The first node is the volume's directory.
+    let parents = if is_content { 0 } else { parents.min(nodes.len().saturating_sub(2)) };
+    nodes.drain(..nodes.len() - 1 - parents);
     let mut response = archive::respond("a file of a backup", move |output| {
         let (_permit, written_at) = (permit, std::cell::Cell::new(Instant::now()));
         let mut output = Timed { output, written_at: &written_at };
         let mut watch = || within(written_at.get(), STALL_TIMEOUT);
-        repository.archive(
-            (&saved.snapshot, &node),
-            (&name, attributes.as_ref()),
-            &mut output,
-            &mut watch,
-        )?;
+        repository.archive((&snapshot, &nodes), is_content, &mut output, &mut watch)?;
         output.flush()
     });
     response.headers_mut().insert(BACKUP_TIME_HEADER, at.0.into());
-    if lacks_attributes {
-        response.headers_mut().insert(LACKS_ATTRIBUTES_HEADER, HeaderValue::from_static("true"));
-    }
+    response.headers_mut().insert(PARENTS_HEADER, parents.into());
     Ok(response)
+}
+
+/// The current id of a snapshot with the nodes of a path, or else what an error says about the older backups.
+type Found = Result<(String, Vec<Node>), String>;
+
+/// Finds a path in a snapshot, or else the newest older backup that has it. Blocks.
+fn look_up(
+    repository: &Repository,
+    (snapshot, older): (&Snapshot, &[(Arc<str>, Time)]),
+    path: &str,
+    watch: Watch<'_>,
+) -> io::Result<Found> {
+    let began = Instant::now();
+    let mut limited = || watch().and_then(|()| within(began, LOOKUP_TIMEOUT));
+    let found = repository.with_current_id(snapshot, &mut limited, |id, watch| {
+        Ok(repository.nodes(id, path, watch)?.map(|nodes| (id.to_owned(), nodes)))
+    })?;
+    if let Some(found) = found {
+        return Ok(Ok(found));
+    }
+    let (ids, began) = (older.iter().map(|it| &*it.0).collect::<Vec<_>>(), Instant::now());
+    let mut limited = || watch().and_then(|()| within(began, SEARCH_TIMEOUT));
+    let Ok(having) = repository.having(&ids, path, &mut limited) else {
+        return Ok(Err("; an older backup may have it, see `mesolith backup list`".into()));
+    };
+    let newest = older.iter().find(|(id, _)| having.iter().any(|it| it.starts_with(&**id)));
+    Ok(Err(newest.map_or_default(|(id, at)| {
+        format!("; the backup from {} has it, so pass `--snapshot {id:.8}`", timestamp(*at))
+    })))
 }
 
 fn within(since: Instant, timeout: Duration) -> io::Result<()> {

@@ -176,6 +176,7 @@ mod tests {
             path: "/data".into(),
             name: None,
             keeps_owners: true,
+            purpose: task_tools::archive::Purpose::Copy,
         };
         assert_eq!(audit(Builtin::Tool(Tool::Extract(to)), &[]), ("copy-to", "/data".into()));
         assert_eq!(audit(Builtin::Tool(Tool::Processes), &[]), ("top", String::new()));

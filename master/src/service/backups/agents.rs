@@ -58,8 +58,19 @@ pub(super) fn render(master: &Master, term: u64, assignments: Assignments) -> fe
     }
     for order in rendered.orders.values_mut().flat_map(|orders| orders.values_mut()) {
         add_host_paths(order, &host_paths);
+        if let Order::Restore { snapshot, .. } = order {
+            snapshot.original = original_id(master, &snapshot.id);
+        }
     }
     rendered
+}
+
+/// Returns the first id of a backup's snapshot, which restic retains however often it changes the id.
+pub(crate) fn original_id(master: &Master, snapshot: &str) -> Option<String> {
+    let machines = master.committed.machines();
+    let mut catalog = machines.scheduler.platform.backups.catalog.values();
+    let backup = catalog.find(|it| *it.snapshot == *snapshot)?;
+    backup.details.original.as_deref().map(str::to_owned)
 }
 
 fn add_host_paths(order: &mut Order, paths: &BTreeMap<String, Arc<str>>) {

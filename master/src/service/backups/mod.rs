@@ -1,6 +1,6 @@
 //! The adapter of the [controller of backups](controllers::backups), and the settings and views of backups.
 
-mod agents;
+pub(crate) mod agents;
 pub(super) mod blobs;
 pub(crate) mod conflicts;
 mod exclusion;
@@ -12,7 +12,7 @@ pub(crate) mod settings;
 pub(crate) mod stale_locks;
 mod tags;
 pub(crate) mod versions;
-mod worker;
+pub(crate) mod worker;
 
 use std::sync::Arc;
 

@@ -95,6 +95,6 @@ fn store_journal(master: &Master, repository: &Repository, watch: Watch<'_>) -> 
 }
 
 pub(super) fn snapshot_of(stored: restic::Snapshot) -> Snapshot {
-    let restic::Snapshot { id, bytes, delay_ms, allocated_bytes } = stored;
+    let restic::Snapshot { id, bytes, delay_ms, allocated_bytes, .. } = stored;
     Snapshot { id: id.into(), bytes, delay_ms, allocated_bytes }
 }

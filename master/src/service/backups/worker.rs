@@ -6,7 +6,7 @@ use backup::program::Watch;
 use tokio_util::sync::CancellationToken;
 
 /// Runs `work` on a blocking thread. Its watch fails once the future is dropped.
-pub(super) async fn run<T: Send + 'static>(
+pub(crate) async fn run<T: Send + 'static>(
     work: impl FnOnce(Watch<'_>) -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     let token = CancellationToken::new();

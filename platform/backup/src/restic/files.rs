@@ -1,45 +1,22 @@
 //! Reads one file or directory of a snapshot, as an archive with the layout of `docker cp`.
 
-use std::io::{self, BufRead, Read, Write};
+use std::io::{self, Read, Write};
 use std::mem::ManuallyDrop;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
-use serde::Deserialize;
 use tar::{Archive, Builder, EntryType, Header};
 use task_tools::attributes::Attributes;
 use task_tools::pax::PaxFilter;
 
-use super::Repository;
+use super::{Node, Repository};
 use crate::pipe::Pipe;
 use crate::program::{Running, Watch};
 
 /// The bits of setuid, setgid and sticky in Go's file mode, each with its bit in Unix.
 const SPECIAL_BITS: [(u32, u32); 3] = [(1 << 23, 0o4000), (1 << 22, 0o2000), (1 << 20, 0o1000)];
 
-/// An entry of a snapshot, as `restic ls` describes it.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
-pub struct Node {
-    path: String,
-    #[serde(rename = "type")]
-    kind: String,
-    mode: u32,
-    uid: u64,
-    gid: u64,
-    size: u64,
-    mtime: String,
-}
-
 impl Node {
-    pub fn is_directory(&self) -> bool {
-        self.kind == "dir"
-    }
-
-    pub fn is_file(&self) -> bool {
-        self.kind == "file"
-    }
-
     fn header(&self) -> Header {
         let special = SPECIAL_BITS.iter().filter(|(go, _)| self.mode & go != 0);
         let mut header = Header::new_gnu();
@@ -54,6 +31,17 @@ impl Node {
         header.set_size(if self.is_file() { self.size } else { 0 });
         header.set_mtime(seconds(&self.mtime).unwrap_or(0));
         header
+    }
+
+    fn append(
+        &self,
+        name: &Path,
+        content: impl Read,
+        archive: &mut Builder<&mut dyn Write>,
+    ) -> io::Result<()> {
+        let mut header = self.header();
+        self.attributes()?.append(&mut header, archive)?;
+        archive.append_data(&mut header, name, content)
     }
 }
 
@@ -72,59 +60,65 @@ fn seconds(text: &str) -> Option<u64> {
 }
 
 impl Repository {
-    /// Looks up an absolute path of a snapshot. It follows no symlink.
-    pub fn node(&self, snapshot: &str, path: &str, watch: Watch<'_>) -> io::Result<Option<Node>> {
-        let arguments = ["ls", "--no-lock", "--json", "--", snapshot, path];
-        let output = self.output(&arguments, |it| it.finish(&[], watch))?;
-        // Some versions only warn of a missing snapshot.
-        if output.metadata()?.len() == 0 {
-            return Err(io::Error::other(format!("the repository lacks snapshot {snapshot}")));
-        }
-        for line in io::BufReader::new(output).lines() {
-            let node: Node = serde_json::from_str(&line?)?;
-            if node.path == path {
-                return Ok(Some(node));
-            }
-        }
-        Ok(None)
-    }
-
-    /// Writes a file or directory as an archive whose top entry is `name`. The empty name stands for a directory's content.
-    /// The archive has its end marker only if restic has read all of it. With the `attributes` of the top entry, the other entries
-    /// have theirs too.
+    /// Writes the last of some [nodes](Self::nodes) as an archive, below entries for the others. With `is_content`, its one
+    /// node is the archive's root. The archive has its end marker only if restic has read all of it.
     pub fn archive(
         &self,
-        (snapshot, node): (&str, &Node),
-        (name, attributes): (&str, Option<&Attributes>),
+        (snapshot, nodes): (&str, &[Node]),
+        is_content: bool,
         output: &mut dyn Write,
         watch: Watch<'_>,
     ) -> io::Result<()> {
+        let node = nodes.last().ok_or(io::ErrorKind::InvalidInput)?;
         let mut command = self.command(&["dump", "--no-lock", "--", snapshot, &node.path]);
         let (mut input, stdout) = Pipe::open(&mut *watch)?;
         let running = Running::start("restic", command.stdout(stdout))?;
         drop(command);
         // Dropping it would add the end marker after a failure too.
-        let mut archive = ManuallyDrop::new(Builder::new(output));
-        if let Some(attributes) = attributes.filter(|_| !name.is_empty()) {
-            attributes.append(&mut *archive)?;
+        let (mut archive, mut name) = (ManuallyDrop::new(Builder::new(output)), PathBuf::new());
+        for each in nodes {
+            name.push(if is_content { "." } else { each.path.rsplit('/').next().unwrap_or(".") });
+            if each.is_directory() {
+                each.append(&name, io::empty(), &mut archive)?;
+            }
         }
         if node.is_file() {
             let mut content = (&mut input).take(node.size);
-            archive.append_data(&mut node.header(), name, &mut content)?;
+            node.append(&name, &mut content, &mut archive)?;
             if content.limit() > 0 {
                 running.finish(&[], watch)?;
                 return Err(io::Error::other("restic has returned only a part of the file"));
             }
         } else {
-            if !name.is_empty() {
-                archive.append_data(&mut node.header(), name, io::empty())?;
-            }
-            let names = (Path::new(node.path.trim_start_matches('/')), Path::new(name));
-            rename(&mut input, names, attributes.is_some(), &mut archive)?;
+            rename(
+                &mut input,
+                (Path::new(node.path.trim_start_matches('/')), &name),
+                &mut archive,
+            )?;
         }
         io::copy(&mut input, &mut io::sink())?;
         running.finish(&[], watch)?;
         archive.finish()
+    }
+
+    /// Returns the first path of a snapshot that has an ACL or an extended attribute. It reads all content up to there.
+    pub fn first_with_attributes(
+        &self,
+        snapshot: &str,
+        watch: Watch<'_>,
+    ) -> io::Result<Option<PathBuf>> {
+        let mut command = self.command(&["dump", "--no-lock", "--", snapshot, "/"]);
+        let (mut input, stdout) = Pipe::open(&mut *watch)?;
+        let running = Running::start("restic", command.stdout(stdout))?;
+        drop(command);
+        for entry in Archive::new(PaxFilter::new(&mut input)).entries()? {
+            let mut entry = entry?;
+            if !Attributes::of(&mut entry)?.is_empty() {
+                return Ok(Some(entry.path()?.into_owned()));
+            }
+        }
+        io::copy(&mut input, &mut io::sink())?;
+        running.finish(&[], watch).map(|()| None)
     }
 }
 
@@ -132,7 +126,6 @@ impl Repository {
 fn rename(
     input: impl Read,
     (from, to): (&Path, &Path),
-    has_attributes: bool,
     output: &mut Builder<&mut dyn Write>,
 ) -> io::Result<()> {
     for entry in Archive::new(PaxFilter::new(input)).entries()? {
@@ -143,9 +136,7 @@ fn rename(
         if inner.as_os_str().is_empty() {
             continue;
         }
-        if has_attributes {
-            Attributes::of(&mut entry)?.append(output)?;
-        }
+        let attributes = Attributes::of(&mut entry)?;
         let (original, name, mut header) = (entry.header(), to.join(inner), Header::new_gnu());
         header.set_entry_type(original.entry_type());
         header.set_mode(original.mode()?);
@@ -153,6 +144,7 @@ fn rename(
         header.set_gid(original.gid()?);
         header.set_mtime(original.mtime().unwrap_or(0));
         header.set_size(entry.size());
+        attributes.append(&mut header, output)?;
         match entry.link_name()?.map(std::borrow::Cow::into_owned) {
             None => output.append_data(&mut header, &name, &mut entry)?,
             Some(target) => {

@@ -250,6 +250,7 @@ impl Generator {
             bytes: self.long(),
             delay_ms: self.long(),
             allocated_bytes: None,
+            original: None,
         }
     }
 

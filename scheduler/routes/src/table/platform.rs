@@ -126,7 +126,7 @@ routes! {
     /// Restore volumes from their backups
     RESTORE_VOLUMES = POST "api/backups/restores" [plan], backups::Selection => backups::Started, Member, SMALL, Repeated;
     /// Read one file or directory of a volume's backup as a tar archive
-    BACKUP_FILES = GET "api/backups/files" [volume, file, at, snapshot, attributes], () => Raw, Member, SMALL, Safe;
+    BACKUP_FILES = GET "api/backups/files" [volume, file, at, snapshot, parents, attributes], () => Raw, Member, SMALL, Safe;
     /// Extract the newest backups of volumes on trial
     REQUEST_DRILL = POST "api/backups/drills", backups::Selection => backups::Started, Administrator, SMALL, Repeated;
     /// List the copies of volumes that agents keep after restores and moves

@@ -67,7 +67,7 @@ pub(super) fn unpack(
     let content = Cancellable { content: decompress(archive)?, cancelled };
     let mut content =
         HashingReader { compressed, ..HashingReader::new(content, Some(destination)) };
-    unpack_tar(&mut content, directory, is_stacked)?;
+    unpack_tar(&mut content, directory, &mut Content::Layer { is_stacked })?;
     // The digest includes the bytes after the end of the archive.
     content.check(digest)
 }
@@ -84,16 +84,36 @@ pub(super) fn digest_of(
     Ok(found)
 }
 
+/// What an archive has.
+pub(crate) enum Content {
+    /// With `is_stacked`, its whiteouts are converted to the overlayfs format.
+    Layer { is_stacked: bool },
+    /// Its files receive exactly their ACLs and attributes. The extraction stores the entry of the volume's own directory.
+    Volume { root: Option<Box<(tar::Header, Attributes)>> },
+}
+
+impl Content {
+    fn note_root<R: Read>(&mut self, entry: &mut tar::Entry<'_, R>) -> io::Result<()> {
+        if let Self::Volume { root } = self
+            && entry.header().entry_type().is_dir()
+        {
+            *root = Some(Box::new((entry.header().clone(), Attributes::of(entry)?)));
+        }
+        Ok(())
+    }
+}
+
 /// Extracts the entries, except for devices that would give access to the host. Symlinks resolve within the layer.
 pub(crate) fn unpack_tar(
-    content: &mut impl Read,
+    archive: &mut impl Read,
     directory: &Path,
-    is_stacked: bool,
+    content: &mut Content,
 ) -> io::Result<()> {
+    let is_stacked = matches!(content, Content::Layer { is_stacked: true });
     let root = Root::open(directory)?;
     let disk = File::open(directory)?;
     let (mut implied, mut directories, mut pending_bytes) = (0, Vec::new(), 0);
-    tar_entries::each(PaxFilter::new(content), |entry| -> io::Result<()> {
+    tar_entries::each(PaxFilter::new(archive), |entry| -> io::Result<()> {
         let kind = entry.header().entry_type();
         if kind.is_character_special() && harmless_device(entry.header()).is_none()
             || kind.is_block_special()
@@ -109,8 +129,7 @@ pub(crate) fn unpack_tar(
         if path.components().any(|part| part == Component::ParentDir) {
             return Err(io::Error::other(format!("'{}' escapes the layer", path.display())));
         }
-        // Skips the entry of the layer's root.
-        let Some(name) = path.file_name() else { return Ok(()) };
+        let Some(name) = path.file_name() else { return content.note_root(entry).map_err(failed) };
         let parent_path = Path::new("/").join(path.parent().unwrap_or(Path::new("")));
         let parent = if let Ok(found) = root.find(&parent_path, OFlag::O_PATH | OFlag::O_DIRECTORY)
         {
@@ -139,7 +158,8 @@ pub(crate) fn unpack_tar(
             pending_bytes += path.as_os_str().len() + size_of::<(PathBuf, i64)>();
             directories.push((parent_path.join(name), modified(entry.header())));
         }
-        unpack_one(entry, &parent, (&root, &parent_path, name), is_directory).map_err(failed)
+        unpack_one((entry, content), &parent, (&root, &parent_path, name), is_directory)
+            .map_err(failed)
     })?;
     // Creating a file changes the time of its directory, so these come last.
     for (path, seconds) in directories {
@@ -185,7 +205,7 @@ fn create_node(header: &tar::Header, path: &Path) -> io::Result<()> {
 }
 
 fn unpack_one<R: Read>(
-    entry: &mut tar::Entry<'_, R>,
+    (entry, content): (&mut tar::Entry<'_, R>, &Content),
     parent: &OwnedFd,
     (root, parent_path, name): (&Root, &Path, &OsStr),
     is_directory: bool,
@@ -217,7 +237,11 @@ fn unpack_one<R: Read>(
         entry.unpack(&destination)?;
     }
     set_modified(&destination, modified(entry.header()), 0)?;
-    Attributes::of(entry)?.set(&destination)?;
+    match content {
+        Content::Layer { .. } => Attributes::of_layer(entry)?.set_permitted(&destination)?,
+        Content::Volume { .. } if entry.header().entry_type().is_symlink() => {}
+        Content::Volume { .. } => Attributes::of(entry)?.restore(&destination)?,
+    }
     if is_directory && existing.is_some() {
         implied::unmark(&destination);
     }

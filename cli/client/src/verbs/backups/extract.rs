@@ -5,7 +5,7 @@ use std::io::{self, Seek};
 
 use anyhow::{Context, ensure};
 use clap::Args;
-use task_tools::archive::{Destination, Source};
+use task_tools::archive::{Destination, Purpose, Source};
 
 use super::restore::{Choice, full_name};
 use crate::client::Leader;
@@ -39,44 +39,42 @@ impl Extract {
     pub(super) async fn run(&self, leader: &Leader) -> anyhow::Result<()> {
         ensure!(!self.destination.is_empty(), "the destination is empty");
         let volume = full_name(self.volume.clone());
-        let mut archive = download(leader, (&volume, &self.source), &self.choice, false).await?;
+        let (mut archive, _) = download(leader, (&volume, &self.source), &self.choice, 0).await?;
         if self.destination == "-" {
             return Ok(io::copy(&mut archive, &mut io::stdout()).map(drop)?);
         }
         let name = Source { path: self.source.clone(), follows_link: false }.name();
-        let destination = Destination { path: self.destination.clone(), name, keeps_owners: false };
+        let (path, purpose) = (self.destination.clone(), Purpose::Extract);
+        let destination = Destination { path, name, keeps_owners: false, purpose };
         Ok(destination.extract(&mut archive)?)
     }
 }
 
 /// Returns a temporary file with the complete archive of a path in a volume, so that a failure of the repository changes nothing.
+/// Also returns how many of the requested `parents` the archive has.
 pub(in crate::verbs) async fn download(
     leader: &Leader,
     (volume, path): (&str, &str),
     choice: &Choice,
-    has_attributes: bool,
-) -> anyhow::Result<File> {
+    parents: usize,
+) -> anyhow::Result<(File, usize)> {
     let mut route = routes::BACKUP_FILES
         .query("volume", &volume)
         .query("file", &path)
-        .query("attributes", &has_attributes);
+        .query("parents", &parents)
+        .query("attributes", &true);
     if let Some(at) = choice.at {
         route = route.query("at", &at);
     }
     if let Some(snapshot) = &choice.snapshot {
         route = route.query("snapshot", snapshot);
     }
-    let (mut reader, backup_ms, lacks_attributes) = leader.backup_files(&route.request).await?;
+    let (mut reader, backup_ms, parents) = leader.backup_files(&route.request).await?;
     say(&format!("{volume}: the backup is from {}", time_ms(backup_ms)));
-    if lacks_attributes {
-        say(&format!(
-            "warning: {path} is restored without its own extended attributes; the leader's log has the cause"
-        ));
-    }
     let copied = tokio::task::spawn_blocking(move || {
         let mut file = tempfile::tempfile()?;
         io::copy(&mut reader, &mut file)?;
-        file.rewind().map(|()| file)
+        file.rewind().map(|()| (file, parents))
     });
     copied.await?.context("cannot receive all of the archive; the leader's log has its errors")
 }

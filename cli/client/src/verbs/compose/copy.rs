@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use task_tools::Tool;
-use task_tools::archive::{Destination, Source};
+use task_tools::archive::{Destination, Purpose, Source};
 use tokio::task::spawn_blocking;
 
 use super::exec::{Index, Replica};
@@ -69,8 +69,8 @@ impl Cp {
         let ((from, path), (to, target)) = (split(&self.source), split(&self.destination));
         let source = Source { path, follows_link: self.follow_link };
         let name = source.name().filter(|_| source.path != STREAM);
-        let destination =
-            Destination { path: target, name, keeps_owners: self.archive || to.is_some() };
+        let keeps_owners = self.archive || to.is_some();
+        let destination = Destination { path: target, name, keeps_owners, purpose: Purpose::Copy };
         match (from, to) {
             (Some(service), None) => {
                 let replicas = self.index.select(leader, flags, service).await?;

@@ -6,7 +6,7 @@ use anyhow::{Context, bail, ensure};
 use clap::Args;
 use scheduler_core::template::{GroupVolume, MountSource, Template, VolumeKind};
 use task_tools::Tool;
-use task_tools::archive::{Destination, Source};
+use task_tools::archive::{Destination, Purpose, Source};
 
 use super::exec::Index;
 use super::project::ProjectFlags;
@@ -72,17 +72,23 @@ impl Restore {
         let (volume, inner) = locate(&template, &parts)?;
         // Its replicas share the volume.
         let replicas = Index::default().select(leader, project, service).await?;
-        let name = Source { path: inner.clone(), follows_link: false }.name();
-        let kept = if name.is_some() { parts.len() - 1 } else { parts.len() };
-        // With the dot, a missing directory is an error, and not the name of the file.
-        let directory = format!("/{}/.", parts[..kept].join("/"));
-        let tool = Tool::Extract(Destination { path: directory, name, keeps_owners: true });
-        let input = download(leader, (&volume, &inner), &self.flags.choice, true).await?;
+        let has_name = Source { path: inner.clone(), follows_link: false }.name().is_some();
+        let wanted = parts.len().saturating_sub(mount_depth(&template, &parts) + 1);
+        let (input, parents) =
+            download(leader, (&volume, &inner), &self.flags.choice, wanted).await?;
+        let (above, archived) =
+            parts.split_at(parts.len().saturating_sub(parents + usize::from(has_name)));
+        let tool = Tool::Extract(Destination {
+            // With the dot, a missing directory is an error, and not the name of the file.
+            path: format!("/{}/.", above.join("/")),
+            name: archived.first().map(|it| (*it).to_owned()),
+            keeps_owners: true,
+            purpose: Purpose::Restore { parents },
+        });
         let ends = Ends { input, ..Ends::standard()? };
         let code = replicas[0].run_tool(leader, &tool, Some("root"), ends).await?;
         if code == 0 {
             say(&format!("restored {argument}"));
-            say("ACLs and hard links are restored only with the whole volume");
         }
         Ok(code.into())
     }
@@ -90,6 +96,13 @@ impl Restore {
 
 fn components(path: &str) -> Vec<&str> {
     path.split('/').filter(|it| !["", "."].contains(it)).collect()
+}
+
+/// Returns the number of a path's components that belong to its mount point.
+fn mount_depth(template: &Template, path: &[&str]) -> usize {
+    let mounts = template.containers.iter().flat_map(|it| &it.mounts);
+    let points = mounts.map(|it| components(&it.path));
+    points.filter(|it| path.starts_with(it)).map(|it| it.len()).max().unwrap_or(0)
 }
 
 /// Returns the volume whose backups have the files of a mount.
