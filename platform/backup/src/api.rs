@@ -143,8 +143,10 @@ pub struct Overview {
     pub is_rehearsal: bool,
     /// Only administrators see it.
     pub repository: Option<String>,
-    /// Whether the storage denies deletions to agents.
+    /// Whether the storage has refused every request with which an agent could destroy a backup.
     pub is_append_only: bool,
+    /// Whether the storage is meant to be append-only, and that could not be confirmed.
+    pub is_append_only_unknown: bool,
     /// Whether the snapshots of expired backups are left to another program.
     pub is_pruned_externally: bool,
     /// Whether the parameter `stored` has asked for only the backups that the repository has, and it could not be read.

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, IsTerminal, Read, Seek, Write};
+use std::os::unix::fs::FileExt;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 use std::sync::OnceLock;
@@ -124,6 +125,27 @@ impl Running {
                 Ok(())
             }
         })
+    }
+
+    /// Kills the program once its standard error has a message. Fails if it exits without that.
+    pub(crate) fn wait_for_message(
+        mut self,
+        is_wanted: fn(&str) -> bool,
+        watch: Watch<'_>,
+    ) -> io::Result<()> {
+        // The program shares the file's offset, which a read must not move.
+        let mut errors = vec![0; OUTPUT_BYTES_MAX as usize];
+        loop {
+            let has_exited = self.child.try_wait()?.is_some();
+            let length = self.errors.read_at(&mut errors, 0)?;
+            if is_wanted(&String::from_utf8_lossy(&errors[..length])) {
+                return Ok(());
+            } else if has_exited {
+                return Err(self.quote(io::ErrorKind::Other, &format!("{} has exited", self.name)));
+            }
+            watch().map_err(|error| self.quote(error.kind(), &error.to_string()))?;
+            std::thread::sleep(POLL_MAX);
+        }
     }
 
     fn quote(&mut self, kind: io::ErrorKind, cause: &str) -> io::Error {

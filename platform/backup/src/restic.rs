@@ -138,6 +138,11 @@ impl Repository {
         }
     }
 
+    /// Returns its location as restic receives it, with the password of a REST server.
+    pub fn url_with_login(&self) -> String {
+        with_login(&self.url, &self.environment)
+    }
+
     pub(crate) fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new("restic");
         command
@@ -146,7 +151,7 @@ impl Repository {
             .env_remove("RESTIC_REPOSITORY_FILE");
         command
             .envs(&self.environment)
-            .env("RESTIC_REPOSITORY", with_login(&self.url, &self.environment))
+            .env("RESTIC_REPOSITORY", self.url_with_login())
             .env("RESTIC_PASSWORD", &self.password);
         match &self.cache {
             Some(cache) => command.arg("--cache-dir").arg(cache),
@@ -185,7 +190,7 @@ impl Repository {
         attempt(watch)
     }
 
-    fn run(&self, arguments: &[&str], watch: Watch<'_>) -> io::Result<()> {
+    pub(crate) fn run(&self, arguments: &[&str], watch: Watch<'_>) -> io::Result<()> {
         self.unlocked(watch, |watch| {
             Running::start("restic", &mut self.command(arguments))?.finish(&[], watch)
         })
@@ -432,7 +437,7 @@ fn briefly(running: Running) -> io::Result<()> {
     running.finish_within(OPEN_TIMEOUT, SILENT)
 }
 
-pub(crate) fn is_locked(error: &io::Error) -> bool {
+fn is_locked(error: &io::Error) -> bool {
     error.to_string().contains("already locked")
 }
 

@@ -258,16 +258,16 @@ def run_append_only(mesolith: str, _: Random) -> None:
         first = {it[:8] for it in listed(hosts).values()}
         wait("the expiry", lambda: not first & {it["snapshot"][:8] for it in overview(hosts)["backups"]}, TIMEOUT)
         settle(hosts)
-        assert first <= stored() and not failures(hosts) and "deletes no snapshot" in hosts.cli("backup", "status")
+        assert first <= stored() and not failures(hosts) and "append-only; this cluster deletes no" in hosts.cli("backup", "status")
 
         assert enable(appending, "app@end/1", f"--prune-at={pruning}").returncode == 0
         second = {it[:8] for it in listed(hosts).values()}
         wait("the deletion", lambda: not second & stored(), TIMEOUT)
         assert not failures(hosts) and restore(shop) == "one"
-        # Of all runs of restic, only deletions and the listings that confirm them have had the credentials for pruning.
+        # Of all runs of restic, only deletions and the reads that check them have had the credentials for pruning.
         runs = (tools / "runs").read_text().split(f"{appending}".removeprefix("rest:http://"), 1)[1].splitlines()
         privileged = [it for it in runs if "prune2" in it]
-        assert privileged and all({"forget", "list", "unlock"} & set(it.split()) for it in privileged), privileged
+        assert privileged and all({"forget", "list", "unlock", "config"} & set(it.split()) for it in privileged), privileged
         assert not any("--cache-dir" in it for it in privileged) and any("--cache-dir" in it for it in runs)
         check_old_restic(hosts, tools)
 

@@ -74,6 +74,14 @@ impl Leader {
         self.call_as(endpoint.request).await
     }
 
+    /// Like [`Self::call`], for a request whose work takes many round trips to an outside server.
+    pub(crate) async fn call_long<R: DeserializeOwned>(
+        &self,
+        endpoint: Endpoint<(), R>,
+    ) -> anyhow::Result<R> {
+        wire::long_running(self.call(endpoint)).await
+    }
+
     /// Like [`Self::call`], for a dry run, whose response has another type.
     pub(crate) async fn call_as<R: DeserializeOwned>(&self, request: Request) -> anyhow::Result<R> {
         parse(&Box::pin(self.exchange(&request)).await?.1)

@@ -64,7 +64,14 @@ pub(crate) async fn forward(
     client: &Parts,
     body: Bytes,
 ) -> Result<Response<Incoming>, ApiError> {
-    send(leader, None, trust(master), forwarded(client)?, body).await
+    let request = forwarded(client)?;
+    // The leader tests the storage before it responds, and limits each step of that.
+    if client.uri.path().ends_with(routes::ENABLE_BACKUPS.route().path) {
+        let sent = exchange(leader, None, trust(master), request, boxed(Full::new(body)));
+        let silent = |error| ApiError::Unavailable(format!("no response from {leader}: {error}"));
+        return Box::pin(sent).await.map_err(silent);
+    }
+    send(leader, None, trust(master), request, body).await
 }
 
 /// Starts the request to the leader with the client's headers, because an authenticator module can use any of them.

@@ -1,6 +1,7 @@
 //! The adapter of the [controller of backups](controllers::backups), and the settings and views of backups.
 
 pub(crate) mod agents;
+mod append_only;
 pub(super) mod blobs;
 pub(crate) mod conflicts;
 mod exclusion;

@@ -206,7 +206,10 @@ pub(crate) fn describe(master: &Master, context: Context<'_>, path: &str) -> Ove
         repository: policy
             .filter(|_| is_administrator(context.permissions))
             .map(|it| it.repository.to_string()),
-        is_append_only: policy.is_some_and(|it| it.storage.deletion != Deletion::Shared),
+        is_append_only: policy.is_some_and(|it| it.storage.is_append_only),
+        is_append_only_unknown: policy.is_some_and(|it| {
+            it.storage.deletion != Deletion::Shared && !it.storage.is_append_only
+        }),
         is_pruned_externally: policy.is_some_and(|it| it.storage.deletion == Deletion::External),
         is_storage_unreadable: false,
         interval_ms: policy.map_or(0, |it| it.interval_ms),

@@ -13,9 +13,10 @@ use backup::restic::{KEYS, Repository, Secrets, check_location};
 use platform_state::backups::{
     Command, Comparison, Deletion, Listing, Policy, SECRETS_CONTEXT, State, Storage,
 };
+use statemachine::cluster::FeatureLevel;
 
 use super::exclusion::LocationLock;
-use super::tags;
+use super::{append_only, tags};
 use crate::service::keys;
 use crate::service::master::Master;
 
@@ -163,15 +164,26 @@ pub(crate) async fn prepare(
     let through = master.committed.machines().scheduler.platform.backups.latest_number();
     let (repositories, own) =
         (Repositories::at(&policy.repository, &secrets), master.keyring.ids());
-    let is_probed = settings.append_only == Some(true) || settings.pruning.is_some();
     let is_own = move |keys: &Keys| {
         keyring::ids_in(&keys.keyring).ok().is_none_or(|it| !it.is_disjoint(&own))
     };
-    let opening = tokio::task::spawn_blocking(move || repositories.prepare(is_own, is_probed));
+    let opening = tokio::task::spawn_blocking(move || repositories.prepare(is_own));
     let opened = opening.await.unwrap_or_else(|error| Err(error.into()));
     let (format, listing) =
         opened.map_err(|error| format!("cannot use the repository: {error}"))?;
     policy.storage.format = format;
+    let has_new_access = settings.append_only.is_some()
+        || settings.pruning.is_some()
+        || settings.environment.keys().any(|name| is_credential(&policy.repository, name));
+    if policy.storage.deletion == Deletion::Shared {
+        policy.storage.is_append_only = false;
+    } else if has_new_access {
+        let checked = append_only::check(Repositories::at(&policy.repository, &secrets)).await;
+        let is_confirmed =
+            checked.map_err(|error| format!("cannot use the repository: {error}"))?;
+        let level = master.committed.machines().cluster.state.cluster.feature_level;
+        policy.storage.is_append_only = is_confirmed && level >= FeatureLevel::SAFE_DEFAULTS;
+    }
     let policy = Arc::new(policy);
     let comparison = Comparison {
         listing: Arc::new(listing),
@@ -184,11 +196,7 @@ pub(crate) async fn prepare(
 
 impl Repositories {
     /// Creates those that do not exist, and returns their format and content. Blocks.
-    fn prepare(
-        &self,
-        is_own: impl FnOnce(&Keys) -> bool,
-        is_probed: bool,
-    ) -> io::Result<(u32, Listing)> {
+    fn prepare(&self, is_own: impl FnOnce(&Keys) -> bool) -> io::Result<(u32, Listing)> {
         let list = |repository: &Repository, is_new: bool| -> io::Result<Vec<Listed>> {
             if is_new { Ok(Vec::new()) } else { repository.snapshots(&mut || Ok(())) }
         };
@@ -211,10 +219,6 @@ impl Repositories {
                 return Err(io::Error::other(
                     "it has the backups of another cluster; choose another, or use `mesolith init --restore`",
                 ));
-            }
-            if is_probed {
-                self.cluster
-                    .check_append_only(self.pruning.as_ref().map(|[cluster, _]| cluster))?;
             }
             let (format, volumes) =
                 volumes.join().map_err(|_| io::Error::other("a thread has panicked"))??;

@@ -90,6 +90,9 @@ pub struct Storage {
     /// The version of restic's format, or 0 if it is unknown.
     pub format: u32,
     pub deletion: Deletion,
+    /// Whether it has refused every request with which an agent could destroy a backup. The journal has it from feature level 8 on.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_append_only: bool,
 }
 
 /// What deletes the snapshots of expired backups.
@@ -98,9 +101,9 @@ pub enum Deletion {
     /// The leader, with the credentials that agents have too.
     #[default]
     Shared,
-    /// The leader, with credentials of its own. The storage is append-only for agents.
+    /// The leader, with credentials of its own. The storage denies deletions to agents.
     Separate,
-    /// Another program, if any. The storage is append-only for the whole cluster.
+    /// Another program, if any. The storage denies deletions to the whole cluster.
     External,
 }
 

@@ -109,8 +109,8 @@ pub(super) struct Enable {
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     keep: Option<Duration>,
 
-    /// Check that the credentials cannot delete, and leave the snapshots of expired backups to another program. Default: the current
-    /// setting
+    /// Check that the credentials can neither delete nor overwrite, and leave the snapshots of expired backups to another program.
+    /// Default: the current setting
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     append_only: Option<bool>,
 
@@ -259,7 +259,11 @@ impl Enable {
             pruning: self.prune_at.map(secrets::pruning),
             take_over: self.take_over,
         };
-        let result = leader.call(routes::ENABLE_BACKUPS.with(&settings)).await;
+        let is_tested = settings.append_only == Some(true) || settings.pruning.is_some();
+        if is_tested {
+            say("testing the storage; this can take minutes if it is distant");
+        }
+        let result = leader.call_long(routes::ENABLE_BACKUPS.with(&settings)).await;
         // A failed request may have created the repository, which only this key opens.
         if let (Err(_), Some(key)) = (&result, &generated) {
             say(&format!(
@@ -291,6 +295,11 @@ impl Enable {
                     backups.len()
                 ),
             });
+        }
+        if is_tested && read(&leader, None).await?.is_append_only_unknown {
+            say(
+                "warning: the storage denies deletions, but it is unknown whether an agent could overwrite backups; the leader's log has the cause",
+            );
         }
         say("backups are on; `mesolith backup status` shows them");
         Ok(())

@@ -100,6 +100,7 @@ impl fmt::Display for Report<'_> {
             drills,
             unprotected,
             is_append_only,
+            is_append_only_unknown,
             is_pruned_externally,
             ..
         } = self.0;
@@ -117,10 +118,12 @@ impl fmt::Display for Report<'_> {
             passed.unwrap_or_else(|| if *is_enabled { "none has passed yet" } else { "" }.into());
         let failed: Vec<_> =
             drills.iter().filter(|it| it.failure.is_some()).map(describe).collect();
-        let storage = match (is_append_only, is_pruned_externally) {
-            (false, _) => "",
-            (true, false) => "append-only; the masters delete expired backups",
-            (true, true) => "append-only; this cluster deletes no snapshot",
+        let storage = match (is_append_only, is_append_only_unknown, is_pruned_externally) {
+            (false, false, _) => "",
+            (true, _, false) => "append-only; the masters delete expired backups",
+            (true, _, true) => "append-only; this cluster deletes no snapshot",
+            (_, _, false) => "protection unknown; the masters delete expired backups",
+            (_, _, true) => "protection unknown; this cluster deletes no snapshot",
         };
         details::fields(
             out,

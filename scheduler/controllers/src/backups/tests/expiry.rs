@@ -87,7 +87,7 @@ fn a_displaced_cluster_neither_writes_nor_deletes_until_it_claims_the_repository
 #[test]
 fn backups_expire_without_a_deletion_if_another_program_prunes() {
     let mut site = Site::new();
-    let storage = Storage { deletion: Deletion::External, format: 2 };
+    let storage = Storage { deletion: Deletion::External, format: 2, is_append_only: true };
     let policy = Arc::new(Policy { storage, ..Policy::clone(&policy("/a")) });
     site.rig.request(Command::ConfigureBackups { policy, is_copy: false });
     for _ in 0..3 {
