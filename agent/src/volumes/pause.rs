@@ -94,7 +94,8 @@ impl Pause {
         // A process that joins, such as a health check, is frozen too. Until then the cgroup reports that it is freezing.
         for (file, _, thawed) in self.trees.iter().map(|(_, it)| it.freezer()) {
             if fs::read_to_string(file)?.trim() == thawed {
-                return Err(io::Error::other("a container was stopped during the snapshot"));
+                let cause = "a container was stopped during the snapshot";
+                return Err(io::Error::new(io::ErrorKind::Interrupted, cause));
             }
         }
         Ok(())

@@ -11,7 +11,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use agent_containers::containerizer::launch_gate::{Hold, LAUNCHES};
 use agent_model::volume::Volume;
+use agent_shim::runtime_directory::RuntimeDirectory;
 use agent_sys::file::optional;
 use backup::program::{Running, Watch};
 
@@ -22,10 +24,11 @@ use super::rsync::Pass;
 use super::work::Work;
 use super::{allocation, changes, rsync, users};
 
-/// How often a pause is tried while containers start or stop, and the delay between the attempts.
-const ATTEMPTS_MAX: usize = 10;
+/// How long a pause is tried while containers finish their launches or stop, and the delay between the attempts.
+const ATTEMPTS_TIMEOUT: Duration = Duration::from_secs(30);
+const ATTEMPTS_MIN: usize = 3;
 const ATTEMPT_DELAY: Duration = Duration::from_millis(500);
-const RESTLESS: &str = "tasks keep starting or stopping during the snapshot";
+const RESTLESS: &str = "a task has started or stopped during the snapshot";
 /// No pause begins that is expected to take longer.
 const EXPECTED_PAUSE_MAX: Duration = Duration::from_secs(pause::LIMIT.as_secs() * 5 / 6);
 
@@ -81,9 +84,26 @@ impl<'a> Stage<'a> {
         }
     }
 
+    /// Lists the containers that can write to the volumes, each with its task. One that waits for its launch cannot.
     pub(super) fn containers(&self) -> BTreeSet<(String, Option<String>)> {
         let volumes: Vec<_> = self.volumes.iter().map(|it| it.0.clone()).collect();
-        users::containers(&self.host.data.read().state, &self.host.replicas, &volumes)
+        let mut all =
+            users::containers(&self.host.data.read().state, &self.host.replicas, &volumes);
+        all.retain(|(id, _)| {
+            LAUNCHES.is_launching(id)
+                || RuntimeDirectory(self.host.runtime_dir.join(id)).spec().exists()
+        });
+        all
+    }
+
+    /// Keeps further containers from starting on the volumes.
+    fn hold_launches(&self) -> Hold<'static> {
+        let volumes: Vec<_> = self.volumes.iter().map(|it| it.0.clone()).collect();
+        let (data, replicas) = (self.host.data.clone(), self.host.replicas.clone());
+        LAUNCHES.hold(move |container_id| {
+            let users = users::containers(&data.read().state, &replicas, &volumes);
+            users.iter().any(|(id, _)| id == container_id)
+        })
     }
 
     fn mapped_inodes(&self) -> BTreeSet<u64> {
@@ -177,22 +197,24 @@ impl<'a> Stage<'a> {
 
     /// Completes the copy that began at `since` in a pause.
     pub(super) fn take(&self, since: i64, has_reflinks: bool) -> io::Result<Taken> {
-        let mut last = None;
-        for _ in 0..ATTEMPTS_MAX {
+        let (_hold, began, mut attempts) = (self.hold_launches(), Instant::now(), 0);
+        loop {
             let before = self.containers();
-            match self.finish(since, has_reflinks) {
-                Err(error)
-                    if error.kind() == io::ErrorKind::NotFound || self.containers() != before =>
-                {
-                    last = Some(error);
-                    std::thread::sleep(ATTEMPT_DELAY);
-                }
-                result => return result,
+            let error = match self.finish(since, has_reflinks) {
+                Ok(taken) => return Ok(taken),
+                Err(error) => error,
+            };
+            attempts += 1;
+            let is_passing =
+                matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::Interrupted)
+                    || self.containers() != before;
+            if !is_passing || attempts >= ATTEMPTS_MIN && began.elapsed() > ATTEMPTS_TIMEOUT {
+                let cause = format!("cannot take the snapshot in {attempts} attempts: {error}");
+                return Err(if is_passing { io::Error::other(cause) } else { error });
             }
+            self.work.check()?;
+            std::thread::sleep(ATTEMPT_DELAY);
         }
-        let cause = last.filter(|error| error.kind() == io::ErrorKind::NotFound);
-        let detail = cause.map(|error| format!(", or a file is missing: {error}"));
-        Err(io::Error::other(format!("{RESTLESS}{}", detail.unwrap_or_default())))
     }
 
     /// Pauses the containers, and updates the copy or else clones all files.

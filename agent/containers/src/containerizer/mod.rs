@@ -2,6 +2,7 @@
 
 mod forced_stops;
 pub mod hooks;
+pub mod launch_gate;
 pub mod mesos;
 pub mod nested;
 pub mod nested_isolated;

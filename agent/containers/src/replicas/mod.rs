@@ -30,6 +30,7 @@ use task_preparation::replica::{ReplicaLaunch, ReplicaStatus, is_anonymous};
 
 use self::record::{Record, directory_name};
 use crate::images::{Image, Images};
+use crate::storage::host_data::HostData;
 use crate::storage::merge;
 use crate::storage::volume_paths::VolumePath;
 
@@ -50,6 +51,8 @@ pub struct Replicas {
     /// By the replica's id. Only its user changes a replica's files.
     records: Mutex<BTreeMap<String, Record>>,
     adoption: Mutex<()>,
+    /// The containers that the agent has recovered, while the records are unread because their disk is missing.
+    unrecovered: Mutex<Option<BTreeSet<String>>>,
 }
 
 /// Where a replica uses disk space.
@@ -107,11 +110,29 @@ impl Replicas {
     pub(crate) fn new(images: Images) -> Self {
         let work_dir = images.work_dir().to_owned();
         let directory = work_dir.join(REPLICAS);
-        Self { work_dir, directory, images, records: Mutex::default(), adoption: Mutex::default() }
+        let (records, adoption, unrecovered) = Default::default();
+        Self { work_dir, directory, images, records, adoption, unrecovered }
     }
 
     /// Loads the records. Without its record, a replica loses its layer, and all files in its volumes count as data.
     pub(crate) fn recover(&self, containers: &BTreeSet<String>) {
+        *lock(&self.unrecovered) = Some(containers.clone());
+        if let Err(error) = self.check_disk() {
+            tracing::warn!(%error, "cannot recover the replicas");
+        }
+    }
+
+    /// Fails while the disk of the replicas is missing, so that none starts with a new layer. Loads the records once it is back.
+    fn check_disk(&self) -> io::Result<()> {
+        HostData::watch_disk(&self.work_dir, REPLICAS)?;
+        let mut unrecovered = lock(&self.unrecovered);
+        if let Some(containers) = unrecovered.take() {
+            self.load(&containers);
+        }
+        Ok(())
+    }
+
+    fn load(&self, containers: &BTreeSet<String>) {
         for entry in fs::read_dir(&self.directory).into_iter().flatten().flatten() {
             let bytes = fs::read(entry.path().join(RECORD)).unwrap_or_default();
             let mut record: Record = serde_json::from_slice(&bytes).unwrap_or_default();
@@ -129,6 +150,7 @@ impl Replicas {
         launch: &ReplicaLaunch,
     ) -> io::Result<()> {
         check_names(launch)?;
+        self.check_disk()?;
         while !self.try_acquire(container_id, &launch.status.id) {
             tokio::time::sleep(POLL_INTERVAL).await;
         }

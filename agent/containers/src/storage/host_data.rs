@@ -1,4 +1,4 @@
-//! Remembers the filesystems of services' host paths and of separate volume disks, so that no new directory replaces their data.
+//! Remembers the filesystems of services' host paths and of the agent's separate disks, so that no new directory replaces their data.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
@@ -8,6 +8,7 @@ use std::{fs, io};
 use agent_sys::file::optional;
 use agent_sys::mountinfo::{self, Mount};
 use ring::digest::{SHA256, digest};
+use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 
 /// The directory with a file for each path, which contains the mount point of that path's filesystem.
 const RECORDS: &str = "meta/host-paths";
@@ -51,6 +52,21 @@ impl HostData {
             recorded.display(),
             record.display()
         )))
+    }
+
+    /// Like [`Self::check_disk`], for an entry of the work directory. It records the disk once one is mounted there.
+    pub fn watch_disk(work_dir: &Path, name: &str) -> io::Result<()> {
+        let (data, path) = (Self::new(work_dir), work_dir.join(name));
+        // The table of mounts is long on a busy host, and every launch of a replica calls this.
+        let mount_id = |it: &Path| {
+            statx(CWD, it, AtFlags::empty(), StatxFlags::MNT_ID).map(|it| it.stx_mnt_id)
+        };
+        let is_separate =
+            matches!((mount_id(work_dir), mount_id(&path)), (Ok(own), Ok(other)) if own != other);
+        if data.check_disk(&path)? || is_separate {
+            data.remember(&path);
+        }
+        Ok(())
     }
 
     /// Fails if a service has used a path, and it or its disk is missing.
@@ -111,5 +127,25 @@ mod tests {
         assert!(error.contains("mkdir -p"), "{error}");
         fs::create_dir(&path).expect("created");
         data.check(&path).expect("it exists");
+    }
+
+    #[test]
+    fn a_disk_in_the_work_directory_is_missed_once_it_was_mounted() {
+        let work_dir = tempfile::tempdir_in("/tmp").expect("a temporary directory");
+        let [disk, images] = ["disk", "images"].map(|name| work_dir.path().join(name));
+        fs::create_dir(&disk).and_then(|()| fs::create_dir(&images)).expect("created");
+        let watch = || HostData::watch_disk(work_dir.path(), "images");
+        watch().expect("it has no disk");
+        if rustix::mount::mount_bind(&disk, &images).is_err() {
+            return agent_sys::testing::skip("requires permission to mount");
+        }
+        let mounted = watch();
+        rustix::mount::unmount(&images, rustix::mount::UnmountFlags::DETACH).expect("unmounted");
+        mounted.expect("it is mounted");
+        if !HostData::new(work_dir.path()).record_of(&images).exists() {
+            return agent_sys::testing::skip("requires /tmp on a disk");
+        }
+        let error = watch().expect_err("it is missing").to_string();
+        assert!(error.contains("is not mounted"), "{error}");
     }
 }

@@ -5,6 +5,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use agent_containers::storage::host_data::HostData;
 use agent_containers::storage::volume_directories::check_mounted;
 use agent_containers::storage::volume_paths::DiskPath;
 use agent_model::layout::{IMAGES, REPLICAS, WORKLOAD_LOGS};
@@ -48,7 +49,7 @@ pub(super) fn inspect(candidates: &[Candidate]) -> Vec<DataPath> {
     inspected.collect()
 }
 
-/// Returns the disks of volumes that are no longer mounted.
+/// Returns the disks of volumes and those in the work directory that are no longer mounted.
 pub(super) fn unmounted(work_dir: &Path, resources: &[Resource]) -> Vec<DataPath> {
     let disks: BTreeSet<_> =
         resources.iter().filter(|it| it.name == "disk").filter_map(DiskSource::of).collect();
@@ -57,7 +58,15 @@ pub(super) fn unmounted(work_dir: &Path, resources: &[Resource]) -> Vec<DataPath
         let path = disk.volumes(work_dir).display().to_string();
         Some(DataPath { path, fault, ..DataPath::default() })
     };
-    disks.iter().filter_map(describe).collect()
+    let others = [REPLICAS, IMAGES, WORKLOAD_LOGS].into_iter().filter_map(|name| {
+        let fault = Some(HostData::watch_disk(work_dir, name).err()?.to_string());
+        Some(DataPath {
+            path: work_dir.join(name).display().to_string(),
+            fault,
+            ..DataPath::default()
+        })
+    });
+    disks.iter().filter_map(describe).chain(others).collect()
 }
 
 fn measure(directory: &Path, work_dir_device: Option<u64>) -> io::Result<DataPath> {

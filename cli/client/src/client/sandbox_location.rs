@@ -44,7 +44,12 @@ impl OutputError {
 
     /// Returns whether a later read may succeed.
     pub(crate) fn is_transient(&self) -> bool {
-        matches!(self, Self::Http(_) | Self::Route(RouteError::Unreachable(_)))
+        matches!(
+            self,
+            Self::Http(_)
+                | Self::Route(RouteError::Unreachable(_))
+                | Self::Rejected { status: 502..=504, .. }
+        )
     }
 }
 

@@ -9,6 +9,7 @@ use event_log::Unknown;
 use tokio::time::sleep;
 
 use super::block_on;
+use super::logs::outages::AGENT_TIMEOUT;
 use super::logs::{Listed, TaskOutput};
 use super::task_selector::TaskSelector;
 use crate::client::Leader;
@@ -18,8 +19,6 @@ use crate::resolve::unlisted;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The number of polls between two checks of the task's state.
 const POLLS_PER_STATE_CHECK: u32 = 5;
-/// How long to wait for an unreachable agent.
-const AGENT_TIMEOUT: Duration = Duration::from_secs(120);
 
 const EXAMPLES: &str = "\
 Its stdout goes to stdout, its stderr to stderr. The exit code is 125 if a part of the output is missing.
@@ -71,8 +70,7 @@ impl TaskLog {
         };
         let mut listed = Listed { id: task.task_id.value.clone(), has_ended, agent: None };
         let mut output = output.of_one(Some(task), self.raw);
-        // A second attempt would not skip to the tail.
-        self.print(&leader, &mut output, &listed, self.follow && self.tail.is_none()).await?;
+        self.print(&leader, &mut output, &listed, self.follow).await?;
         let mut polls = 0_u32;
         while self.follow && !listed.has_ended {
             sleep(POLL_INTERVAL).await;

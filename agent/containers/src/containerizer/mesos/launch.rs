@@ -10,6 +10,7 @@ use futures::future::BoxFuture;
 
 use super::MesosContainerizer;
 use crate::container::{Container, LaunchError};
+use crate::containerizer::launch_gate::LAUNCHES;
 
 impl MesosContainerizer {
     /// Provisions, isolates and starts a container. With an `owner` connection, it is a session.
@@ -36,10 +37,14 @@ impl MesosContainerizer {
                 container = parts.complete(container) => container?,
                 () = cancelled.cancelled() => return Err(LaunchError::Cancelled),
             };
-            let permit = tokio::select! {
+            let admitted = async {
+                parts.wait_until_ready(&container).await;
+                (LAUNCHES.pass(&container.id).await, parts.permit(&container).await)
+            };
+            let (_passage, permit) = tokio::select! {
                 biased;
                 () = cancelled.cancelled() => return Err(LaunchError::Cancelled),
-                permit = parts.wait_until_ready(&container).then(|()| parts.permit(&container)) => permit,
+                admitted = admitted => admitted,
             };
             let (container, mut spec) = {
                 let _permit = permit;

@@ -69,11 +69,12 @@ impl ShowLogs {
         if !self.lines.is_plain() {
             return Box::pin(self.print_stored(leader, number)).await;
         }
-        let (mut logs, mut printed) = (TaskOutput::new(self.tail, true), Printed::default());
+        let (mut logs, mut printed) = (TaskOutput::new(self.tail, self.follow), Printed::default());
         let mut followed = BTreeSet::new();
         loop {
             let detail = read_progress(leader, &self.name, number).await?;
-            let open = self.print_ended(leader, &detail, &mut printed, &followed).await?;
+            let open =
+                self.print_ended(leader, &detail, (&mut logs, &mut printed), &followed).await?;
             followed = open.iter().filter(|it| is_running(it)).map(key).collect();
             printed.complete.extend(open.iter().filter(|it| !is_running(it)).map(key));
             let code = print_attempts(&mut logs, leader, &detail, open.iter()).await?;
@@ -116,7 +117,7 @@ impl ShowLogs {
         &self,
         leader: &Leader,
         detail: &RunDetail,
-        printed: &mut Printed,
+        (logs, printed): (&mut TaskOutput, &mut Printed),
         followed: &BTreeSet<(u32, u32)>,
     ) -> anyhow::Result<Vec<Attempt>> {
         let (mut open, mut next, mut first_open) = (Vec::new(), Some(printed.from), u32::MAX);
@@ -142,7 +143,7 @@ impl ShowLogs {
                 ended.push(listed(&attempt));
             }
             let framework = detail.framework_id.as_deref().unwrap_or_default();
-            let code = TaskOutput::print_once(leader, framework, &ended, self.tail).await?;
+            let code = logs.print_once(leader, framework, &ended, self.tail).await?;
             printed.failure = printed.failure.or((code != ExitCode::SUCCESS).then_some(code));
         }
         printed.from = first_open;
@@ -177,7 +178,7 @@ pub(super) async fn print_attempts<'a>(
     if run.run.size > 1 {
         logs.hold_partial_lines();
     }
-    logs.print(leader, run.framework_id.as_deref().unwrap_or_default(), &tasks).await
+    logs.print_patiently(leader, run.framework_id.as_deref().unwrap_or_default(), &tasks).await
 }
 
 fn listed(attempt: &Attempt) -> Listed {

@@ -2,6 +2,7 @@
 
 mod command;
 mod flags;
+pub(super) mod outages;
 mod printer;
 mod reader;
 mod sandboxes;

@@ -29,6 +29,8 @@ pub(super) struct Sandboxes {
     pub(super) resolved: Option<Task>,
     /// Applies only to the first call.
     tail: Option<u64>,
+    /// The tails of the tasks whose first read has failed.
+    unsought: BTreeMap<String, u64>,
     /// Whether the caller handles a failed read, usually by trying again.
     pub(super) defers_failures: bool,
     /// Whether a terminal receives control characters too.
@@ -135,7 +137,9 @@ impl Sandboxes {
                 None => "the master no longer lists the task".into(),
                 Some(sandbox) => {
                     let has_ended = listed.is_some_and(|task| task.has_ended);
-                    let copied = copy(sandbox, id, printer, tail, has_ended).await;
+                    let mut tail = self.unsought.remove(id).or(tail);
+                    let copied = copy(sandbox, id, printer, &mut tail, has_ended).await;
+                    self.unsought.extend(tail.map(|lines| (id.clone(), lines)));
                     if (has_ended || listed.is_none()) && sandbox.has_partial_line() {
                         printer.announce(id);
                         sandbox.flush().await.map_err(OutputError::Write)?;
@@ -183,11 +187,12 @@ async fn copy(
     sandbox: &mut Sandbox,
     id: &str,
     printer: &mut Printer,
-    tail: Option<u64>,
+    tail: &mut Option<u64>,
     has_ended: bool,
 ) -> Result<(), OutputError> {
-    if let Some(lines) = tail {
+    if let Some(lines) = *tail {
         sandbox.seek_tail(lines).await?;
+        *tail = None;
     }
     // Without a heading nothing depends on the check, which misses rotated files beside an empty one.
     if printer.layout == Layout::Bare || sandbox.has_output().await? {

@@ -13,6 +13,7 @@ use task_logs::api::{Page, Query};
 use task_usage::names::{short_name, workload_of};
 
 use super::flags::LineFlags;
+use super::outages::Outages;
 use super::printer::Layout;
 use super::reader::{POLL_INTERVAL, Reader};
 use super::sandboxes::Listed;
@@ -60,6 +61,7 @@ pub(crate) struct TaskOutput {
     /// The followed queries. Tasks that appear later get a new one, because their first lines precede these cursors.
     queries: Vec<Query>,
     unfinished: Option<Box<Unfinished>>,
+    outages: Outages,
 }
 
 impl TaskOutput {
@@ -72,6 +74,7 @@ impl TaskOutput {
             tail,
             queries: Vec::new(),
             unfinished: None,
+            outages: Outages::default(),
         }
     }
 
@@ -90,8 +93,9 @@ impl TaskOutput {
         self.reader.sandboxes.holds_partial_lines = true;
     }
 
-    /// Prints what these tasks have written so far.
+    /// Prints what these tasks have written so far, apart from the output that this value follows.
     pub(crate) async fn print_once(
+        &mut self,
         leader: &Leader,
         framework: &str,
         tasks: &[Listed],
@@ -101,8 +105,12 @@ impl TaskOutput {
         // A pipe receives the tasks in their order, whichever source each has.
         for tasks in tasks.chunks(if io::stdout().is_terminal() { QUERY_TASKS_MAX } else { 1 }) {
             let mut output = Self::new(tail, false);
-            let code = output.print(leader, framework, tasks).await?;
-            let code = output.finish(code);
+            output.reader.sandboxes.defers_failures = self.reader.follows;
+            std::mem::swap(&mut output.outages, &mut self.outages);
+            let code = Box::pin(output.print_patiently(leader, framework, tasks)).await?;
+            std::mem::swap(&mut output.outages, &mut self.outages);
+            let is_read = output.reader.sandboxes.failures.is_empty();
+            let code = output.finish(if is_read { code } else { exit::FAILED.into() });
             if result == ExitCode::SUCCESS {
                 result = code;
             }
@@ -126,8 +134,31 @@ impl TaskOutput {
             return Ok(true);
         }
         let task = Listed { id, has_ended: true, agent: None };
-        let code = Box::pin(Self::print_once(leader, &framework, &[task], Some(lines))).await?;
+        let code = Box::pin(stored.print_once(leader, &framework, &[task], Some(lines))).await?;
         Ok(code == ExitCode::SUCCESS)
+    }
+
+    /// Like [`Self::print`]. While it follows, it outlasts a restart of the agent of a task that has ended.
+    pub(crate) async fn print_patiently(
+        &mut self,
+        leader: &Leader,
+        framework: &str,
+        tasks: &[Listed],
+    ) -> anyhow::Result<ExitCode> {
+        let mut result = ExitCode::SUCCESS;
+        loop {
+            let code = self.print(leader, framework, tasks).await?;
+            if result == ExitCode::SUCCESS {
+                result = code;
+            }
+            let failures = &self.reader.sandboxes.failures;
+            let is_unreachable =
+                |id: &str| failures.iter().any(|it| it.0 == id && it.1.is_transient());
+            if !self.outages.should_retry(tasks, is_unreachable, Instant::now()) {
+                return Ok(result);
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Prints the new output of these tasks, and the rest of those that the previous call named.
