@@ -21,11 +21,13 @@ from scenarios import (
     backups_expiry,
     backups_faults,
     backups_features,
+    backups_files,
     backups_mounts,
     backups_proof,
     backups_recovery,
     backups_repository,
     backups_restores,
+    backups_storage,
     bad_releases,
     batch_queue,
     channel,
@@ -370,6 +372,7 @@ ON_REQUEST |= {"backups-proof": backups_proof.run, "backups-faults": backups_fau
 ON_REQUEST |= {"operations-proof": operator_sequences.run_proof}
 ON_REQUEST |= {"backups-repository": backups_repository.run, "backups-owner": backups_repository.run_owner}
 ON_REQUEST |= {"backups-append-only": backups_repository.run_append_only}
+ON_REQUEST |= {"backups-files": backups_files.run, "backups-storage": backups_storage.run}
 ON_REQUEST |= {"volume-failover": volume_failover.run, "volume-failover-partitions": volume_failover.run_partitions}
 ON_REQUEST |= {"lost-failover": lost_failover.run}
 ON_REQUEST |= {"upgrade-masters-first": upgrade_proof.run_masters_first, "upgrade-agents-first": upgrade_proof.run_agents_first}

@@ -34,6 +34,7 @@ GUESTS = {"package": "--short limits shutdown", "managed": "managed", "shared-ho
 SETUP = {
     "backups-append-only": "conda_package rclone",
     "backups-proof": "conda_package seaweedfs",
+    "backups-storage": "conda_package rclone; conda_package minio-server; conda_package minio-client",
     "compose-benchmark": "docker_compose",
     "compose-proof": "docker_compose",
     "grpc": "python_packages grpcio",
@@ -95,7 +96,7 @@ def rows(seed: int) -> list[Row]:
         live("applications", "compose-proof", "compose-lost-host", "second-day", "other-builders"),
         live("sequences", "operations-proof"),
         live("data", "backups-proof", "backups-faults", "backups-features", "backups-cost", "backups-mounts", "patroni"),
-        live("repository", "backups-repository", "backups-owner", "backups-append-only"),
+        live("repository", "backups-repository", "backups-owner", "backups-append-only", "backups-storage", "backups-files"),
         live("failover", "volume-failover", "volume-failover-partitions", "lost-failover"),
         live("traffic", "network-long", "network-vxlan", "uninterrupted", "ingress-long", "ingress-sites", "grpc"),
         live("batch", "mpi", "snakemake", "shares-long"),
