@@ -101,10 +101,8 @@ impl Acl {
 
 /// Parses `TAG:ID:PERMISSIONS`, or `TAG:NAME:PERMISSIONS:ID` as star and libarchive write it.
 fn parse_entry(line: &str) -> Option<Entry> {
-    let (word, id, letters) = match line.split(':').collect::<Vec<_>>()[..] {
-        [word, id, letters] | [word, _, letters, id] => (word, id, letters),
-        _ => return None,
-    };
+    let fields: Vec<_> = line.split(':').collect();
+    let ([word, id, letters] | [word, _, letters, id]) = fields[..] else { return None };
     let has_id = !id.is_empty();
     let (tag, ..) = TAGS.iter().find(|it| it.1 == word && it.2 == has_id)?;
     let mut permissions = 0;

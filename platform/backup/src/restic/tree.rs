@@ -74,12 +74,11 @@ impl Repository {
         let Root { tree } = serde_json::from_reader(self.object(("snapshot", snapshot), watch)?)?;
         let (mut nodes, mut subtree, mut reached) = (Vec::new(), Some(tree), String::new());
         for name in path.split('/').filter(|it| !it.is_empty()) {
-            let Some(id) = subtree else { return Ok(None) };
-            let mut tree =
-                serde_json::Deserializer::from_reader(self.object(("blob", &id), watch)?);
+            let Some(id) = &subtree else { return Ok(None) };
+            let mut tree = serde_json::Deserializer::from_reader(self.object(("blob", id), watch)?);
             let Some(node) = Search(name).deserialize(&mut tree)? else { return Ok(None) };
             reached.extend(["/", name]);
-            subtree = node.subtree.clone();
+            subtree.clone_from(&node.subtree);
             nodes.push(Node { path: reached.clone(), ..node });
         }
         Ok(Some(nodes))
