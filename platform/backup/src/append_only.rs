@@ -8,7 +8,7 @@ use crate::restic::Repository;
 
 const PROBE: &str = "append-only-probe";
 /// The limit of the whole test, which makes about a hundred requests.
-const TIMEOUT: Duration = Duration::from_secs(900);
+const TIMEOUT: Duration = Duration::from_mins(15);
 /// What restic quotes if a server or a filesystem refuses a request.
 const REFUSALS: [&str; 8] = [
     "forbidden",
