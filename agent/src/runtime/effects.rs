@@ -59,6 +59,7 @@ pub(crate) struct Effects {
     health: Arc<Health>,
     slots: Slots,
     unclaimed_reports: Option<tokio::task::JoinHandle<()>>,
+    volume_reports: Option<tokio::task::JoinHandle<()>>,
     /// The stream to the leader.
     outbound: Option<Arc<dyn Outlet<Outbound>>>,
     /// Set once the agent must stop.
@@ -86,6 +87,7 @@ impl Effects {
             health,
             slots: Slots::default(),
             unclaimed_reports: None,
+            volume_reports: None,
             outbound: None,
             stopped: None,
         }
@@ -97,7 +99,7 @@ impl Effects {
         match effect {
             Effect::Send(message) => self.send(Outbound::Base(*message)),
             Effect::Notify(notice) => self.send(Outbound::Notice(*notice)),
-            Effect::Attach(outbound) => self.outbound = Some(outbound),
+            Effect::Attach(outbound) => self.attach(outbound),
             Effect::Detach => self.outbound = None,
             // The requester may have disconnected.
             Effect::Greet(reply, hello) => drop(reply.send(hello)),
@@ -222,6 +224,9 @@ impl Effects {
             Effect::Supersede(stream) => stream.outlet.supersede(),
             Effect::Reprocess(message) => drop(self.inputs.try_send(Input::Directive(message))),
             Effect::Volumes(volumes) => self.set_volumes(volumes),
+            Effect::AdvanceVolume(advance) => {
+                tokio::spawn(Arc::clone(&self.volumes).advance(*advance));
+            }
             Effect::Stop(end) => self.stopped = Some(end),
         }
     }
@@ -230,6 +235,15 @@ impl Effects {
     fn submit(&self, input: impl Future<Output = Input> + Send + 'static) {
         let inputs = self.inputs.clone();
         tokio::spawn(async move { drop(inputs.send(input.await).await) });
+    }
+
+    /// Starts to use a new stream to the leader, which first needs the records of the volumes.
+    fn attach(&mut self, outbound: Arc<dyn Outlet<Outbound>>) {
+        self.outbound = Some(outbound);
+        let reports = super::volume_records::report(self.volumes.records(), self.inputs.clone());
+        if let Some(earlier) = self.volume_reports.replace(tokio::spawn(reports)) {
+            earlier.abort();
+        }
     }
 
     /// Sends a message to the leader. A full stream is closed, and the next one resends all pending messages.

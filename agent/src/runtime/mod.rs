@@ -28,3 +28,4 @@ pub(crate) mod sizes;
 mod slots;
 mod spared_data;
 pub(crate) mod usage;
+mod volume_records;

@@ -79,6 +79,10 @@ pub struct LaunchMessage {
     /// The host paths that must not be created. The Mesos form lacks them.
     #[serde(skip_serializing_if = "is_default")]
     pub required_paths: Vec<String>,
+    /// The lowest [generation](task_preparation::volume) that it may mount of each volume, by the persistence id. The Mesos
+    /// form lacks them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub generations: BTreeMap<String, u64>,
     /// The sources of volumes, by their index in `ContainerInfo.volumes`.
     #[serde(skip_serializing_if = "is_default")]
     pub mounts: BTreeMap<usize, Mount>,

@@ -69,7 +69,7 @@ prop_compose! {
             is_typed: false, prints_digest: false, value: None, starts_in_sandbox: false, is_gated: false, login_owner: None,
             is_preemptible: false, required_paths: Vec::new(), owners: BTreeMap::new(), lease: None,
             principal, is_confined, workload, is_job, may_be_slot: is_job && is_array, checks,
-            post_start: Vec::new(), pre_stop: Vec::new(), network_of: None, replica: None, revision: None,
+            post_start: Vec::new(), pre_stop: Vec::new(), network_of: None, replica: None, revision: None, generations: BTreeMap::new(),
             default_variables, secret_variables, pull_secret, mounts,
         }
     }

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use task_preparation::observation::{Inquiry, Observation, Visits};
-use task_preparation::{Verdict, replica};
+use task_preparation::{Verdict, replica, volume};
 use task_slots::{Assignment, Removal, Report};
 
 /// A request of the scheduler. It is sent after the commit of the entry that decided it.
@@ -22,6 +22,8 @@ pub enum Order {
     Replica(replica::Order),
     /// Requests an observation of a running task, unless the same one is in progress.
     Observe { framework: String, task: String, inquiry: Inquiry },
+    /// Replaces the record of a volume.
+    AdvanceVolume { advance: volume::Advance },
 }
 
 /// An agent's message to the scheduler.
@@ -37,6 +39,8 @@ pub enum Notice {
     Observed { framework: String, task: String, observation: Observation },
     /// Counts the requests to the services that have recently responded with a server error.
     Visited { visits: Vec<Visits> },
+    /// Lists the volumes with their records: in each session, after each change, and periodically.
+    VolumesListed { volumes: Vec<volume::Reported> },
 }
 
 impl Notice {
@@ -47,7 +51,7 @@ impl Notice {
             | Self::Prepared { framework, .. }
             | Self::DataUnclaimed { framework, .. }
             | Self::Observed { framework, .. } => Some(framework),
-            Self::Visited { .. } => None,
+            Self::Visited { .. } | Self::VolumesListed { .. } => None,
         }
     }
 }

@@ -7,9 +7,12 @@
 pub mod observation;
 mod policy;
 pub mod replica;
+pub mod volume;
+mod volume_kind;
 
 pub use policy::{BESIDE_MASTER, Permission, Policy, SETS_OWNERS};
 use serde::{Deserialize, Serialize};
+pub use volume_kind::VolumeKind;
 
 /// An agent's response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -202,6 +202,14 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
         Event::MoveEnded { instance, failure, .. } => {
             it.text("instance", instance).maybe("message", failure.as_ref())
         }
+        Event::VolumeCopyReported { instance, volume, agent, generation } => it
+            .text("instance", instance)
+            .text("volume", volume)
+            .text("agent_id", names.agent(*agent))
+            .number("generation", *generation),
+        Event::VolumeCopyAccepted { instance, volume, .. } => {
+            it.text("instance", instance).text("volume", volume)
+        }
         Event::LaunchCountKept { launches } => it.number("launches", *launches),
         Event::OwnerAssigned { owner, .. } => it.text("owner", owner),
         Event::RestoreDetected { at } => it.text("restored_at", moment::text(*at)),

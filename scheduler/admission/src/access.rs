@@ -110,7 +110,7 @@ fn authorize_services(context: Context<'_>, command: &services::Command) -> Resu
             }
             Err(for_administrators(context, "the volumes would leave their namespace or owner"))
         }
-        C::ResetBackoff(id) => context.authorize_path(id),
+        C::ResetBackoff(id) | C::AcceptVolumes(id) => context.authorize_path(id),
         // Their routes and events check the ACLs.
         C::SetPreemptible { .. } | C::Adopt(_) | C::StartOperation(_) | C::CancelOperation(_) => {
             Ok(())
@@ -425,6 +425,13 @@ fn authorize_events(context: Context<'_>, events: &[Event]) -> Result<(), Error>
                 if !operates(&earlier.service) || !operates(&retained.service) {
                     check(Action::RegisterFrameworks, &retained.role)?;
                     may_destroy_of(earlier.principal.as_ref())?;
+                }
+            }
+            // Continuing with an older copy gives up the later writes.
+            Event::VolumeCopyAccepted { service, instance, .. } if !operates(service) => {
+                if let Some(record) = state.volumes_of(*instance) {
+                    check(Action::RegisterFrameworks, &record.role)?;
+                    may_destroy_of(record.principal.as_ref())?;
                 }
             }
             Event::InstanceWithdrawn { service, stopping, .. }

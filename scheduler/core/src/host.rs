@@ -1,5 +1,6 @@
 //! What the scheduler requires of the master.
 
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
 
@@ -195,6 +196,8 @@ pub struct JobLaunch<'a> {
     /// Whether the task may run further indexes of the run.
     pub may_be_slot: bool,
     pub resources: &'a Resources,
+    /// The lowest generation that it may mount of each volume, by the persistence id.
+    pub generations: &'a BTreeMap<String, u64>,
     /// The agents of a gang's tasks, by rank. Empty for other runs.
     pub peers: &'a [AgentId],
     /// The host port that is allocated to a gang's rank 0.
@@ -222,6 +225,8 @@ pub struct Launch<'a> {
     pub version: &'a Version,
     /// Has the task ids, the agent and the host ports.
     pub instance: &'a Instance,
+    /// The lowest generation that it may mount of each volume, by the persistence id.
+    pub generations: &'a BTreeMap<String, u64>,
     /// The resources of each task.
     pub tasks: &'a [Resources],
     /// The resources of the executor, if the definition has one.

@@ -66,6 +66,7 @@ pub fn instance(
         message.network_of = template.network.joined().map(|_| owner.to_owned());
         message.checks = check_plan::plan(&shared, container, host);
         message.is_gated = instance.is_gated;
+        message.generations.clone_from(launch.generations);
         let lease = || task_lease::name(launch.service.as_str(), instance.index);
         message.lease = shared.spec.lifecycle.failover.map(|_| lease());
         message.revision = container.image.is_some().then_some(launch.version.changed_at.0);
@@ -120,6 +121,7 @@ pub fn attempt(
         let name = format!("ChronosTask:{}", launch.job.name);
         let (mut rendered, mut message) = task::render(&shared, &container, &name, generated);
         (message.is_job, message.may_be_slot) = (true, launch.may_be_slot);
+        message.generations.clone_from(launch.generations);
         message.is_preemptible = launch.spec().policy.is_preemptible;
         message.starts_in_sandbox = shared.is_typed
             && container.is_docker()

@@ -28,6 +28,7 @@ operator POST   /services/zebra/web/rollback {"version": "$version"}
 operator POST   /services/zebra/web/wipe {"instance": "0"}
 operator POST   /services/zebra/old/wipe {}
 operator POST   /services/zebra/old/move-volumes {"to": "zebra/other"}
+operator POST   /services/zebra/web/accept-volumes
 operator DELETE /groups/zebra
 operator PUT    /groups/zebra {"remove": ["web"]}
 operator POST   /groups/zebra/rollback

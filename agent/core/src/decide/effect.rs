@@ -75,6 +75,8 @@ pub enum Effect {
     },
     /// Make a running container a replica.
     AdoptReplica(ExecutorKey, String, Box<task_preparation::replica::ReplicaLaunch>),
+    /// Replace the record of a volume.
+    AdvanceVolume(Box<task_preparation::volume::Advance>),
     /// Run these checks for a container's task.
     Check(ExecutorKey, Box<ContainerLaunch>, Vec<Check>),
     ConfirmCheck(oneshot::Sender<bool>, bool),

@@ -58,6 +58,8 @@ pub enum Input {
     Visited(Vec<task_preparation::observation::Visits>),
     /// Deleted replicas of this framework have left data.
     Unclaimed(String, task_preparation::replica::Unclaimed),
+    /// The volumes have these records.
+    VolumesListed(Vec<task_preparation::volume::Reported>),
     /// The containers of a launch are validated and have their images, unless there is an error.
     Prepared {
         preparation: super::Preparation,

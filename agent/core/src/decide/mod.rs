@@ -194,6 +194,7 @@ impl<'a> Transition<'a> {
             Input::Unclaimed(framework, data) => {
                 self.notify(Notice::DataUnclaimed { framework, data });
             }
+            Input::VolumesListed(volumes) => self.notify(Notice::VolumesListed { volumes }),
             Input::SlotsProgressed(slots) => self.report_slots(slots),
             Input::Discarded { container_id } => self.discarded(&container_id),
             Input::Unsubscribed { executor, stream } => self.unsubscribed(&executor, stream),
@@ -235,6 +236,7 @@ impl<'a> Transition<'a> {
             Order::RemoveJob { framework, removal } => self.remove_job(&framework, removal),
             Order::Prepare { launch } => self.prepare(&launch),
             Order::Replica(order) => self.change_replicas(order),
+            Order::AdvanceVolume { advance } => self.effect(Effect::AdvanceVolume(advance.into())),
             Order::Observe { framework, task, inquiry } => {
                 self.observe(framework, task, inquiry);
             }

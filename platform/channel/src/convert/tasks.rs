@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message;
 use protocol::agents::LaunchGroup;
-use task_preparation::{observation, replica};
+use task_preparation::{observation, replica, volume};
 
 use super::macros::{fields, variants};
 use super::values::Convert;
@@ -15,6 +15,7 @@ variants!(task_orders::Order => Order in order {
     Prepare { launch },
     Replica(order),
     Observe { framework, task, inquiry },
+    AdvanceVolume { advance },
 });
 variants!(task_orders::Notice => Notice in notice {
     SlotsProgressed { framework, reports },
@@ -22,6 +23,7 @@ variants!(task_orders::Notice => Notice in notice {
     DataUnclaimed { framework, data },
     Observed { framework, task, observation },
     Visited { visits },
+    VolumesListed { volumes },
 });
 
 fields!(task_slots::Assignment => SlotAssignment { task, position, indexes, next, recorded });
@@ -41,6 +43,18 @@ variants!(replica::Order => ReplicaOrder in replica_order {
 fields!(replica::ReplicaLaunch => ReplicaLaunch { status, role, volume, scratch });
 fields!(replica::ReplicaStatus => ReplicaStatus { id, number, container, has_data, has_volumes } local contents);
 fields!(replica::Unclaimed => Unclaimed { volumes });
+
+fields!(volume::Advance => VolumeAdvance { record, required });
+fields!(volume::Reported => ReportedVolume { id, role, record, is_recreated });
+fields!(volume::Record => VolumeRecord { id, role, owner, kind, origin, host, generation });
+variants!(volume::Owner => VolumeOwner in volume_owner {
+    Instance { service, index },
+    Group { group },
+    Replica { service, number },
+});
+variants!(task_preparation::VolumeKind => VolumeKind in volume_kind {
+    Named, External, Directory, File, Anchor, Anonymous, HostPath,
+} else Self::Named);
 
 variants!(observation::Inquiry => Inquiry in inquiry { Route(request), Data });
 fields!(observation::RouteRequest => RouteRequest { route, port, host, prefix, strips_prefix, is_h2c, timeout_ms });

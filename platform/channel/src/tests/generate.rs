@@ -17,7 +17,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use task_orders::{Notice, Order};
 use task_preparation::observation::{Inquiry, Observation, RouteRequest, Visits};
-use task_preparation::{Verdict, replica};
+use task_preparation::{Verdict, VolumeKind, replica, volume};
 use task_slots::{Assignment, Next, Progress, Removal};
 
 use crate::Reports;
@@ -83,7 +83,10 @@ impl Generator {
 
     pub(super) fn order(&mut self) -> Order {
         let (framework, task) = (self.text(), self.text());
-        match self.below(7) {
+        match self.below(8) {
+            7 => Order::AdvanceVolume {
+                advance: volume::Advance { record: self.volume_record(), required: self.long() },
+            },
             0 => Order::AssignSlots { framework, assignments: self.list(Self::assignment) },
             1 => Order::RemoveJob {
                 framework,
@@ -121,6 +124,24 @@ impl Generator {
         }
     }
 
+    fn volume_record(&mut self) -> volume::Record {
+        let owner = match self.below(3) {
+            0 => volume::Owner::Instance { service: self.text(), index: self.maybe(Self::int) },
+            1 => volume::Owner::Group { group: self.text() },
+            _ => volume::Owner::Replica { service: self.text(), number: self.int() },
+        };
+        let kinds = [None, Some(VolumeKind::Named), Some(VolumeKind::HostPath)];
+        volume::Record {
+            id: self.text(),
+            role: self.text(),
+            owner,
+            kind: kinds[self.below(3)],
+            origin: self.maybe(Self::text),
+            host: self.text(),
+            generation: self.long(),
+        }
+    }
+
     fn assignment(&mut self) -> Assignment {
         let next = [Next::Wait, Next::Exit, Next::Close, Next::Closed][self.below(4)];
         let (indexes, recorded) = (self.list(Self::int), self.maybe(Self::int));
@@ -146,7 +167,15 @@ impl Generator {
 
     pub(super) fn notice(&mut self) -> Notice {
         let framework = self.text();
-        match self.below(5) {
+        match self.below(6) {
+            5 => Notice::VolumesListed {
+                volumes: self.list(|any| volume::Reported {
+                    id: any.text(),
+                    role: any.text(),
+                    record: any.maybe(Self::volume_record),
+                    is_recreated: any.flag(),
+                }),
+            },
             0 => Notice::SlotsProgressed { framework, reports: self.list(Self::slot) },
             1 => Notice::Prepared {
                 framework,

@@ -57,6 +57,7 @@ fn order_fields(order: &Order) -> Value {
         }
         Order::Prepare { launch } => json!({"launch": launch.to_vec()}),
         Order::Replica(order) => json!({"replica": order}),
+        Order::AdvanceVolume { advance } => json!({"advance": advance}),
         Order::Observe { framework, task, inquiry } => {
             json!({"framework": framework, "task": task, "inquiry": inquiry})
         }
@@ -76,6 +77,7 @@ fn notice_fields(notice: &Notice) -> Value {
             json!({"framework": framework, "task": task, "observation": observation})
         }
         Notice::Visited { visits } => json!({"visits": visits}),
+        Notice::VolumesListed { volumes } => json!({"volumes": volumes}),
     }
 }
 

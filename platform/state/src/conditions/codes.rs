@@ -97,7 +97,7 @@ codes! {
     NODE_CLONED = "node-cloned", "host", Members, Collected, Warning, Outage("Another machine uses the key of host {}");
     LOG_SHIPPING_FAILING = "log-shipping-failing", "host", Members, Report, Warning, Outage("Host {} cannot ship logs");
     RESTIC_UNSUITABLE = "restic-unsuitable", "host", Members, Report, Warning, Risk("Host {} cannot take backups");
-    VOLUME_CONFLICT = "volume-conflict", "host", Members, Report, Warning, Risk("Host {} may have newer data of a volume");
+    VOLUME_CONFLICT = "volume-conflict", "host", Members, Report, Warning, Risk("Host {} has a conflicting copy of a volume");
 
     MASTER_UNREACHABLE = "master-unreachable", "master", Everyone, Report, Warning, Outage("Master {} is unreachable");
     VOTER_BEHIND = "voter-behind", "master", Everyone, Report, Warning, Outage("Master {} is behind");

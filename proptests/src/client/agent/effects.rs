@@ -64,6 +64,7 @@ impl Agent {
             Effect::Attach(_) => {
                 self.connection.welcomed(env.now);
                 self.sends_inventory = false;
+                self.report_records();
                 env.oracle.workloads.data.registered(self.number, self.state.agent_id());
             }
             Effect::ConfirmWelcome(_, false) => self.connection.close_stream(env),
@@ -127,10 +128,13 @@ impl Agent {
                 for (volume, generation) in std::mem::replace(&mut self.volumes, volumes) {
                     if self.volumes.get(&volume) != Some(&generation) {
                         self.written_replicas.retain(|_, replica| replica.volume != volume.id);
+                        self.records.remove(&volume.id);
                         env.oracle.deleted(self.number, &volume.role, &volume.id);
                     }
                 }
+                self.report_records();
             }
+            Effect::AdvanceVolume(advance) => self.advance_record(*advance),
             Effect::Reprocess(message) => self.inputs.push_back(Input::Directive(message)),
             Effect::Stop(_) => {
                 self.crash(env);

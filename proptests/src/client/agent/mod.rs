@@ -2,6 +2,7 @@
 
 mod containers;
 mod effects;
+mod records;
 mod settings;
 mod task_slots;
 mod workloads;
@@ -52,6 +53,8 @@ pub struct Agent {
     /// The encoded events from which a restart rebuilds the state.
     checkpoint: Vec<Vec<u8>>,
     volumes: VolumeGenerations,
+    /// The records of its volumes, by their persistence ids.
+    records: std::collections::BTreeMap<String, task_preparation::volume::Record>,
     /// The replicas whose anonymous volumes have data, by id.
     written_replicas: std::collections::BTreeMap<String, task_preparation::replica::ReplicaLaunch>,
     state: State,
@@ -84,6 +87,7 @@ impl Agent {
             boots: 0,
             checkpoint: Vec::new(),
             volumes: VolumeGenerations::new(),
+            records: std::collections::BTreeMap::new(),
             state: State::default(),
             live: LiveState::default(),
             settings: settings(number, 0, 1),
@@ -171,6 +175,7 @@ impl Agent {
         self.state = State::default();
         self.checkpoint.clear();
         self.volumes.clear();
+        self.records.clear();
         self.written_replicas.clear();
         env.oracle.workloads.data.disk_lost(self.number);
     }

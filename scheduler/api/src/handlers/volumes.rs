@@ -19,6 +19,9 @@ pub(super) fn routes() -> Vec<Route> {
         Route::get(routes::UNDEFINED, undefined),
         Route::change(routes::WIPE_VOLUMES, wipe),
         Route::change(routes::MOVE_VOLUMES, move_volumes),
+        Route::action(routes::ACCEPT_VOLUMES, |_, _, id| {
+            Ok(Intent::services(Command::AcceptVolumes(path("/id", id)?), 204, Body::Empty))
+        }),
         Route::action(routes::CONFIRM_RESTORE, |_, _, _| {
             Ok(Intent::services(Command::ConfirmRestore, 204, Body::Empty))
         }),

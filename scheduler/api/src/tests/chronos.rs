@@ -108,6 +108,7 @@ fn a_task_has_the_arguments_of_its_run_and_chronos_variables() {
         may_be_slot: false,
         peers: &[],
         gang_port: None,
+        generations: &std::collections::BTreeMap::new(),
         namespace_created: None,
         framework,
         substitute_user: None,

@@ -26,6 +26,7 @@ fn task(mut job: Value, query: &str) -> Value {
         may_be_slot: false,
         peers: &[],
         gang_port: None,
+        generations: &std::collections::BTreeMap::new(),
         namespace_created: None,
         framework,
         job,

@@ -182,6 +182,7 @@ impl Client {
             namespace_created: None,
             version: &service.current,
             instance,
+            generations: &std::collections::BTreeMap::new(),
             tasks: &none,
             executor: service.current.spec.needs.executor.map(|_| &none[0]),
         };

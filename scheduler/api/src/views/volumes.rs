@@ -15,6 +15,8 @@ pub(crate) fn visible(context: Context<'_>) -> impl Iterator<Item = Listed> {
 
 pub(crate) fn volume(context: Context<'_>, volume: &Listed) -> types::Volume {
     let id = volume.persistence_id.as_deref().filter(|_| context.may_view_role(&volume.role));
+    let generations = context.state.generations.get(&volume.instance);
+    let generations = generations.and_then(|all| all.get(volume.persistence_id.as_ref()?));
     types::Volume {
         name: volume.name.to_string(),
         owner: volume.owner.as_deref().map(str::to_owned),
@@ -32,12 +34,14 @@ pub(crate) fn volume(context: Context<'_>, volume: &Listed) -> types::Volume {
             VolumeState::Retained => types::VolumeState::Retained,
             VolumeState::Unreachable => types::VolumeState::Unreachable,
             VolumeState::Lost => types::VolumeState::Lost,
+            VolumeState::Outdated => types::VolumeState::Outdated,
             VolumeState::Destroying => types::VolumeState::Destroying,
         },
         retained: volume.is_retained,
         shared: volume.is_group,
         origin: volume.origin.clone(),
         kind: volume.kind,
+        generation: generations.map(|it| it.newest),
     }
 }
 

@@ -1,8 +1,9 @@
-//! Finds the agents that are out of contact, or cannot run tasks.
+//! Finds the agents that are out of contact, cannot run tasks, or have outdated volumes.
 
 use std::collections::BTreeSet;
 
 use platform_state::conditions::Code;
+use scheduler_core::volumes::newest;
 use scheduler_core::{State, View};
 use statemachine::Connection;
 
@@ -12,6 +13,12 @@ use super::findings::Findings;
 const REGISTRATION_MS: u64 = 15_000;
 
 pub(super) fn check(state: &State, view: View<'_>, findings: &mut Findings) {
+    for (record, hold) in newest::outdated(state, view) {
+        let Some(agent) = view.cluster.agents.get(&record.instance.agent) else { continue };
+        let (owner, names) = (record.service.as_str(), record.volumes.join(", "));
+        let cause = format!("{names} of {owner}: {}", hold.describe(view, owner));
+        findings.add(Code::VOLUME_CONFLICT.of(&agent.description.hostname, &cause));
+    }
     let expected_at = view.cluster.cluster.elected_at.after_ms(REGISTRATION_MS);
     let mut lost = BTreeSet::new();
     for agent in view.cluster.agents.values() {

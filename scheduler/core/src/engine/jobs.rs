@@ -18,6 +18,8 @@ use crate::jobs::{
 };
 use crate::model::{Attempt, DISK_LIMIT, EndCause, JobName, Owner, Verdict, Workload};
 use crate::placement::{Allocation, evacuation_of};
+use crate::volumes::newest;
+use crate::volumes::users::group_records;
 
 impl Step<'_> {
     pub(super) fn supervise_job(&mut self, name: &JobName) {
@@ -158,6 +160,8 @@ impl Step<'_> {
                 let may_be_slot = Self::may_be_slot(job, &run, &attempt);
                 (run, attempt, &[][..], may_be_slot)
             };
+        let (state, template) = (&self.scheduler.state, &job.spec_of(&run).task.template);
+        let places = group_records(state, template).map(|it| &it.instance);
         let launch = JobLaunch {
             framework,
             substitute_user: view.substitute_user(Some(framework)),
@@ -166,6 +170,7 @@ impl Step<'_> {
                 .and_then(|it| self.scheduler.state.platform.namespaces.created_at(it)),
             run: &run,
             attempt: &attempt,
+            generations: &newest::required(state, places),
             may_be_slot,
             resources: allocation.tasks.first()?,
             peers,

@@ -14,7 +14,8 @@ use crate::model::{
 };
 use crate::placement::Allocation;
 use crate::services::{keeps_containers, network_owner, replicas};
-use crate::volumes::free_index;
+use crate::volumes::users::mounted;
+use crate::volumes::{free_index, newest};
 
 /// An instance, or a job's task, that was matched with an offer.
 pub(super) struct Placement {
@@ -162,19 +163,17 @@ impl Step<'_> {
             home: earlier.and_then(|it| it.home.clone()),
             ..Instance::new(id, offer.agent, version.at, view.now)
         };
+        let state = &self.scheduler.state;
+        let places = known.into_iter().flat_map(|it| mounted(state, it, &instance));
         let launch = Launch {
             framework: offer.framework,
             substitute_user: view.substitute_user(Some(offer.framework)),
             author: known.and_then(|it| it.author_of(version)),
             service,
-            namespace_created: self
-                .scheduler
-                .state
-                .platform
-                .namespaces
-                .created_at(prefix_of(service.as_str())),
+            namespace_created: state.platform.namespaces.created_at(prefix_of(service.as_str())),
             version,
             instance: &instance,
+            generations: &newest::required(state, places),
             tasks: &allocation.tasks,
             executor: allocation.executor.as_ref(),
         };

@@ -38,6 +38,7 @@ mod preparation;
 mod queue;
 mod ranking;
 mod readiness;
+mod records;
 mod releases;
 mod relocation;
 mod replicas;
@@ -215,6 +216,9 @@ impl Scheduler {
             let platform_state::usage::Command::RecordOveruse { agent, .. } = command;
             step.follow_overuse(*agent);
         }
+        if matches!(command, Command::AcceptVolumes(_)) {
+            step.plan_volume_users();
+        }
         if let Command::Change(change) = command {
             step.send_signals(&change.treatments);
         }
@@ -351,6 +355,8 @@ impl Step<'_> {
                 self.migrate_job(&job);
             } else if let Some(task) = agenda.tasks.pop_first() {
                 self.process_update(&task);
+            } else if let Some((agent, volumes)) = agenda.records.pop_first() {
+                self.review_records(agent, &volumes);
             } else if let Some(project) = agenda.projects.pop_first() {
                 self.supervise_project(&project);
             } else if let Some(deployment) = agenda.deployments.pop_first() {
@@ -411,10 +417,14 @@ impl Step<'_> {
         let notice = crate::jobs::notice(&self.scheduler.state, (now, level), event);
         let launch_count = crate::volumes::kept_launch_count(&self.scheduler.state, event);
         let homes = services::home_records(&self.scheduler.state, self.host.view(), event);
+        let (advanced, accepted) = (self.advanced_by(event), self.accepted_by(event));
         apply(&mut self.scheduler.state, now, event);
         self.host.record(event);
-        for consequence in notice.iter().chain(&launch_count).chain(&homes) {
+        for consequence in notice.iter().chain(&launch_count).chain(&homes).chain(&accepted) {
             self.record(consequence);
+        }
+        for reservation in advanced {
+            self.advance_records(reservation);
         }
     }
 

@@ -32,6 +32,7 @@ impl Scheduler {
                 self.receive_observation(agent, &task, &observation);
             }
             Notice::Visited { visits } => self.receive_visits(visits),
+            Notice::VolumesListed { volumes } => drop(self.agenda.records.insert(agent, volumes)),
         }
     }
 }

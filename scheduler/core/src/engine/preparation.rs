@@ -213,6 +213,7 @@ impl Step<'_> {
                 .created_at(prefix_of(service.id.as_str())),
             version,
             instance: &instance,
+            generations: &std::collections::BTreeMap::new(),
             tasks: &tasks,
             executor: executor.as_ref(),
         };

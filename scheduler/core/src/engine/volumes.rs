@@ -9,7 +9,7 @@ use super::Step;
 use crate::event::Event;
 use crate::model::{Instance, Path, Scale, Service, StopCause, Version, Workload};
 use crate::services::{
-    awaits_first_start, is_discarded, is_unfenced, launched_version, return_order,
+    awaits_first_start, is_discarded, is_given_up, is_unfenced, launched_version, return_order,
 };
 use crate::volumes::{
     Resize, adoptions, excess, former_tasks, instance_of_task, is_lost, locate, retention, strays,
@@ -154,7 +154,7 @@ impl Step<'_> {
             && service.keeps_volumes
             && instance.reservation.is_some()
             && !instance.is_stopped_for(StopCause::Wiped)
-            && !self.host.view().cluster.gone_agents.contains_key(&instance.agent);
+            && !is_given_up(self.host.view(), service, instance);
         if is_kept {
             for event in &retention(service, instance) {
                 self.record(event);

@@ -178,6 +178,7 @@ impl State {
             Event::ReservationReleased { instance } => {
                 self.releases.remove(instance);
                 self.retained.remove(instance);
+                self.generations.remove(instance);
             }
             Event::LaunchCountKept { launches } => self.kept_launch_count = Some(*launches),
             Event::InstanceIndexed { service, instance, index } => {
@@ -188,6 +189,13 @@ impl State {
             }
             Event::VolumesRetained { retained } => {
                 self.retained.insert(retained.instance.id, retained.clone());
+            }
+            Event::VolumeCopyReported { instance, volume, agent, generation } => {
+                let volumes = self.generations.entry(*instance).or_default();
+                volumes.entry(volume.clone()).or_default().report(*agent, *generation, at);
+            }
+            Event::VolumeCopyAccepted { instance, volume, .. } => {
+                self.generations.get_mut(instance)?.get_mut(volume)?.accept();
             }
             Event::OwnerAssigned { service, owner } => {
                 self.service_mut(service)?.owner = Some(owner.clone());

@@ -189,6 +189,10 @@ events! {
     InstanceDetached { service: Path, instance: Uuid },
     /// Volumes without an instance were kept, found, moved, assigned or discarded.
     VolumesRetained { retained: Arc<VolumeRecord> },
+    /// An agent reported another generation of its copy of a volume in the reservation `instance`.
+    VolumeCopyReported { instance: Uuid, volume: Arc<str>, agent: AgentId, generation: u64 },
+    /// An operator or a transfer made the owner's copy of a volume the newest. `service` can be a group.
+    VolumeCopyAccepted { service: Path, instance: Uuid, volume: Arc<str> },
     /// A principal defined a stateful service that had no owner.
     OwnerAssigned { service: Path, owner: Principal },
     /// The journal resumed from a backup at this time.
@@ -343,6 +347,7 @@ impl Event {
             | Self::InstanceIndexed { service, .. }
             | Self::InstanceDetached { service, .. }
             | Self::OwnerAssigned { service, .. }
+            | Self::VolumeCopyAccepted { service, .. }
             | Self::ReplicaChanged { service, .. }
             | Self::ReplicaRestored { service, .. }
             | Self::ReplicaReleased { service, .. }

@@ -1,6 +1,6 @@
 //! The root of the scheduler's state, and its indexes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -14,15 +14,16 @@ use super::deployment::{Deployment, Outcome};
 use super::eviction::{Eviction, Workload};
 use super::exits::Archived;
 use super::fault::Fault;
+use super::generation::Generations;
 use super::hold::CapacityHold;
 use super::id::{Path, Uuid, children_prefix};
 use super::job::{Job, JobName, JobSpec};
 use super::job_task::JobTask;
 use super::receipt::Receipts;
-use super::service::{Instance, Service};
+use super::service::{Instance, Service, StopCause};
 use super::spec::Spec;
 use super::takeover::Takeover;
-use super::volume_record::VolumeRecord;
+use super::volume_record::{VolumeOwner, VolumeRecord};
 
 /// The number of ended deployments whose outcome is retained.
 pub const FINISHED_DEPLOYMENTS_MAX: usize = 1000;
@@ -73,6 +74,9 @@ pub struct State {
     /// The volumes that belong to no instance, by the instance that they belonged to.
     #[serde(skip_serializing_if = "OrdMap::is_empty")]
     pub retained: OrdMap<Uuid, Arc<VolumeRecord>>,
+    /// The generations of the volumes that have a record, by their reservation and then by their persistence id.
+    #[serde(skip_serializing_if = "OrdMap::is_empty")]
+    pub generations: OrdMap<Uuid, BTreeMap<Arc<str>, Generations>>,
     /// The most launches of a stateful instance that has no record any more. A backup can bring its id back.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kept_launch_count: Option<u32>,
@@ -190,6 +194,21 @@ impl State {
         self.stateful.contains_key(&instance)
             || self.retained.contains_key(&instance)
             || self.releases.contains_key(&instance)
+    }
+
+    /// Returns the record of a reservation's volumes, whatever they belong to.
+    pub fn volumes_of(&self, reservation: Uuid) -> Option<VolumeRecord> {
+        if let Some(record) = self.retained.get(&reservation) {
+            return Some(VolumeRecord::clone(record));
+        }
+        let service = self.services.get(self.stateful.get(&reservation)?)?;
+        let instance = service.instances.get(&reservation)?;
+        let (principal, needs) = (service.owner.as_ref(), &service.version_of(instance).spec.needs);
+        Some(VolumeRecord {
+            is_discarded: instance.is_stopped_for(StopCause::Wiped)
+                || service.is_removed && !service.keeps_volumes,
+            ..VolumeRecord::new(VolumeOwner::Instance, &service.id, principal, needs, instance)
+        })
     }
 
     /// Returns whether the members of a workload's namespace must not learn the name of another workload.

@@ -35,6 +35,8 @@ pub enum Command {
     Wipe(Vec<(Path, Uuid)>),
     /// Retains the volumes of `from` for the service `to`, with a new owner if one is named.
     AssignVolumes { from: Path, to: Path, owner: Option<Principal> },
+    /// Continues with the outdated volumes that a service mounts, or that a group has.
+    AcceptVolumes(Path),
     /// Declares that every agent with volumes has reconnected since a restore, so that empty ones can be created.
     ConfirmRestore,
     /// Kills withdrawn instances now, because every proxy has finished their requests.
@@ -215,6 +217,7 @@ pub const CAUSES: &[&str] = &[
     "KillInstances",
     "WipeInstances",
     "AssignVolumes",
+    "AcceptVolumes",
     "ConfirmRestore",
     "ReleaseInstances",
     "Autoscale",
@@ -240,6 +243,7 @@ impl Command {
             Self::Kill { .. } => "KillInstances",
             Self::Wipe(_) => "WipeInstances",
             Self::AssignVolumes { .. } => "AssignVolumes",
+            Self::AcceptVolumes(_) => "AcceptVolumes",
             Self::ConfirmRestore => "ConfirmRestore",
             Self::Release(_) => "ReleaseInstances",
             Self::Autoscale(_) => "Autoscale",

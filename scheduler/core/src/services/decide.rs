@@ -41,12 +41,7 @@ pub fn decide(
             let decision = reverse(state, now, seed, running(id)?, true, Outcome::RolledBack)?;
             return Ok(super::releases::with_cancellations(state, decision));
         }
-        Command::Cancel(id) => {
-            vec![Event::DeploymentEnded {
-                deployment: running(id)?.id,
-                outcome: Outcome::Cancelled,
-            }]
-        }
+        Command::Cancel(id) => vec![cancellation(running(id)?)],
         Command::Promote(id) => promote(state, running(id)?)?,
         Command::Kill { instances, wipe } => {
             let wipes = *wipe || crate::planted("KillWipes");
@@ -57,6 +52,7 @@ pub fn decide(
         Command::Autoscale(decision) => super::autoscale::decide(state, decision)?,
         Command::Wipe(instances) => wipe(state, now, instances)?,
         Command::AssignVolumes { from, to, owner } => assign(state, (from, to), owner.as_ref())?,
+        Command::AcceptVolumes(id) => super::volumes::accept(state, id)?,
         Command::ConfirmRestore => {
             state.is_restore_unconfirmed.then_some(Event::RestoreConfirmed {}).into_iter().collect()
         }
@@ -92,6 +88,10 @@ pub fn decide(
         }
     };
     Ok(Decision { events, reply: Reply::Done })
+}
+
+fn cancellation(deployment: &Deployment) -> Event {
+    Event::DeploymentEnded { deployment: deployment.id, outcome: Outcome::Cancelled }
 }
 
 fn promote(state: &State, deployment: &Deployment) -> Result<Vec<Event>, Rejection> {

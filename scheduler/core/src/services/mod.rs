@@ -76,7 +76,7 @@ pub use replicas::{keeps_containers, unreported_data};
 pub use routes::{host_owner, may_serve};
 pub(crate) use sidecars::network_owner;
 pub use stateful::{DataHold, resize_obstacle};
-pub(crate) use stateful::{is_discarded, is_unfenced, keep_writers, return_order};
+pub(crate) use stateful::{is_discarded, is_given_up, is_unfenced, keep_writers, return_order};
 pub use status::{Forecast, Status, forecast, status};
 pub(crate) use stop::{evacuation, withdrawal};
 pub use survey::{Condition, condition, is_in_contact};

@@ -1,4 +1,4 @@
-//! Decides whether restored masters must leave a copy of a volume alone.
+//! Decides whether the masters must leave a copy of a volume alone: its generation is older, or they were restored.
 //!
 //! After the masters' backup, the volume may have been restored on a host that has not reconnected. A launch on the former
 //! copy would reuse the id of the task there, and so end it. A backup of that copy would be the one that a restore selects.
@@ -9,11 +9,11 @@ use super::stateful::DataHold;
 use crate::host::View;
 use crate::model::{Instance, Service, State};
 use crate::placement::Pinned;
-use crate::volumes::absent;
 use crate::volumes::failover::{is_requested, lacks_lease, protected};
 use crate::volumes::lost_transfers::is_used_on;
 use crate::volumes::transfers::has_backup;
 use crate::volumes::units::{Part, Unit};
+use crate::volumes::{absent, newest};
 
 /// Returns why an instance must not start on its copy.
 pub(super) fn launch_hold(
@@ -22,6 +22,9 @@ pub(super) fn launch_hold(
     (service, instance): (&Service, &Instance),
     pinned: &Pinned,
 ) -> Option<DataHold> {
+    if let Some(hold) = copy_hold(state, view, (service, instance)) {
+        return Some(hold);
+    }
     state.restored_at.filter(|at| instance.launched_at < *at)?;
     let lease = task_lease::name(service.id.as_str(), instance.index);
     let may_have_failed_over =
@@ -30,8 +33,28 @@ pub(super) fn launch_hold(
         .filter(|_| !crate::planted("OutdatedCopyStarted"))
 }
 
+/// Returns why the generations of its own or its anonymous volumes keep the successor of an instance from starting.
+pub(super) fn copy_hold(
+    state: &State,
+    view: View<'_>,
+    (service, instance): (&Service, &Instance),
+) -> Option<DataHold> {
+    let own = instance.reservation.as_ref().map(|_| instance);
+    let replica = instance.replica.filter(|_| instance.passes_data_to(&service.current));
+    let anonymous = replica.and_then(|it| state.retained.get(&it.id)).map(|it| &it.instance);
+    own.into_iter()
+        .chain(anonymous)
+        .find_map(|it| newest::hold(state, view, it))
+        .map(DataHold::Stale)
+}
+
 /// Returns why an agent must not back up its volumes of a unit.
 pub fn backup_hold(state: &State, view: View<'_>, unit: &Unit, agent: AgentId) -> Option<DataHold> {
+    let places = unit.parts.iter().filter(|it| it.agent == Some(agent)).filter_map(|it| it.id);
+    let mut records = places.filter_map(|id| state.volumes_of(id));
+    if let Some(hold) = records.find_map(|it| newest::hold(state, view, &it.instance)) {
+        return Some(DataHold::Stale(hold));
+    }
     state.restored_at.filter(|_| !crate::planted("OutdatedCopySaved"))?;
     let own = view.cluster.agents.get(&agent)?;
     // The backups of a framework's volume name its host, so those of two copies do not compete.

@@ -7,6 +7,7 @@ use statemachine::{AgentId, Reason};
 use task_preparation::replica::{CAPABILITY, container_of};
 
 use super::container_data::{displaces_rescued, is_spare, rescued};
+use super::outdated::copy_hold;
 use super::stateful::DataHold;
 use super::stop::withdrawal;
 use super::survey::{Member, Standing, Timer, survey};
@@ -149,9 +150,10 @@ pub(super) fn send_home(
     let mut occupied: Vec<AgentId> = members.iter().map(|it| it.instance.agent).collect();
     for (instance, replica) in returning(service, version, members).into_iter().take(trial.count) {
         occupied.push(instance.agent);
-        if is_held(state, service, instance) {
+        let transfer = is_held(state, service, instance).then_some(DataHold::Transfer);
+        if let Some(own) = transfer.or_else(|| copy_hold(state, view, (service, instance))) {
             demand.count -= 1;
-            hold = Some(DataHold::Transfer);
+            hold = Some(own);
             continue;
         }
         let agent = home(state, view.cluster, instance).and_then(|id| view.cluster.agents.get(&id));

@@ -11,7 +11,9 @@ use crate::host::View;
 use crate::model::{Instance, Mismatch, Service, State, StopCause, Uuid, Version};
 use crate::placement::Pinned;
 use crate::volumes::failover::is_fenced;
-use crate::volumes::group::{former_writer, lost_writer, restart_remedy};
+use crate::volumes::group::{former_writer, is_left_behind, lost_writer, restart_remedy};
+use crate::volumes::newest::CopyHold;
+use crate::volumes::transfers::is_connected;
 use crate::volumes::unprotected::{lacks_unsaved_data, unsaved_data_hold};
 use crate::volumes::users::is_held;
 use crate::volumes::{
@@ -21,12 +23,15 @@ use crate::volumes::{
 
 /// The interval at which a [`DataHold`] is checked again. It can end by a change of any agent or quota.
 pub(super) const RECHECK_MS: u64 = 1000;
+const ABSENT_WRITER: &str = "; the wait ends when that agent returns or is marked unreachable, or at once with `mesolith agent gone`";
 
 /// Why an instance does not start or restart, for the sake of its data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DataHold {
     /// No agent has its volumes. If it awaits a restore, the return of their host does not end the hold.
     Lost { instance: Uuid, index: Option<u32>, agent: AgentId, awaits_restore: bool },
+    /// The copy on its agent may not be the newest.
+    Stale(CopyHold),
     /// Its reservation cannot grow.
     Resize { instance: Uuid, index: Option<u32>, agent: AgentId, lack: Lack },
     /// Since a restore, this agent, or with `None` one that the backup lacks, may have the service's data.
@@ -58,11 +63,7 @@ pub enum DataHold {
 impl DataHold {
     /// Describes the hold and its remedy.
     pub fn describe(self, view: View<'_>) -> String {
-        let name = |id: AgentId| {
-            let agent = view.cluster.agents.get(&id);
-            let host = agent.map(|it| format!(" ({})", it.description.hostname));
-            format!("agent {}{}", view.cluster.agent_text(id), host.unwrap_or_default())
-        };
+        let name = |id: AgentId| agent_name(view, id);
         let label =
             |id: Uuid, index: Option<u32>| index.map_or(id.to_string(), |it| it.to_string());
         match self {
@@ -73,6 +74,7 @@ impl DataHold {
                 restart_remedy(awaits_restore),
                 label = label(instance, index),
             ),
+            Self::Stale(hold) => hold.describe(view, "SERVICE"),
             Self::Resize { instance, index, agent, lack } => format!(
                 "cannot extend the reservation of instance {} on {}: {lack}",
                 label(instance, index),
@@ -121,7 +123,8 @@ impl DataHold {
                 name(agent)
             ),
             Self::Writer { instance: None, agent } => {
-                format!("an earlier task on {} still uses the volume", name(agent))
+                let remedy = if is_connected(view.cluster, agent) { "" } else { ABSENT_WRITER };
+                format!("an earlier task on {} still uses the volume{remedy}", name(agent))
             }
         }
     }
@@ -133,12 +136,26 @@ impl DataHold {
     }
 }
 
+fn agent_name(view: View<'_>, id: AgentId) -> String {
+    let agent = view.cluster.agents.get(&id);
+    let host = agent.map(|it| format!(" ({})", it.description.hostname));
+    format!("agent {}{}", view.cluster.agent_text(id), host.unwrap_or_default())
+}
+
 /// Returns whether an instance will never run again, so that nothing waits for it.
 pub(crate) fn is_discarded(view: View<'_>, service: &Service, instance: &Instance) -> bool {
     service.is_removed && instance.reservation.is_some()
         || instance.is_stopped_for(StopCause::Wiped)
-        || view.cluster.gone_agents.contains_key(&instance.agent) && !instance.awaits_restore()
+        || is_given_up(view, service, instance) && !instance.awaits_restore()
         || crate::planted("UnreachableDataReplaced") && instance.silence.is_some()
+}
+
+/// Returns whether an instance ends with its gone agent. Only an app of Marathon's API gives up its volumes that way.
+pub(crate) fn is_given_up(view: View<'_>, service: &Service, instance: &Instance) -> bool {
+    view.cluster.gone_agents.contains_key(&instance.agent)
+        && (instance.reservation.is_none()
+            || !service.current.spec.definition.is_empty()
+            || crate::planted("GoneVolumeReplaced"))
 }
 
 /// Returns whether the instance has an exclusive volume, and its agent was pruned while the instance may have run.
@@ -146,6 +163,7 @@ pub(crate) fn is_unfenced(view: View<'_>, service: &Service, instance: &Instance
     service.policy_of(instance).is_exclusive
         && !instance.is_stopped()
         && !view.cluster.agents.contains_key(&instance.agent)
+        && !view.cluster.gone_agents.contains_key(&instance.agent)
         && !is_discarded(view, service, instance)
 }
 
@@ -345,7 +363,9 @@ fn fresh_hold(
         // The kill of an unreachable task means that an operator has fenced it.
         let former = former_tasks(state, view, &service.id);
         let writers = strays(state, view.cluster, &service.id).chain(former);
-        let mut writers = writers.filter(|task| !is_fenced(state, service, task));
+        let mut writers = writers.filter(|task| {
+            !is_fenced(state, service, task) && !is_left_behind(state, view, spec, task)
+        });
         if let Some(it) = writers.find(|it| it.state != TaskState::Unreachable || it.kill.is_none())
         {
             return Some(DataHold::Writer { instance: None, agent: it.agent });

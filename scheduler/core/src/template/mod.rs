@@ -19,7 +19,6 @@ mod placement;
 mod route;
 mod storage;
 mod units;
-mod volume_kind;
 
 use std::collections::BTreeMap;
 
@@ -44,8 +43,8 @@ use serde::{Deserialize, Serialize};
 pub use storage::{
     Disk, ExternalVolume, File, FileMetadata, FileOwner, GroupVolume, Mount, MountSource, Volume,
 };
+pub use task_preparation::VolumeKind;
 pub use units::{Amount, SECONDS_MAX, Seconds, is_default};
-pub use volume_kind::VolumeKind;
 
 /// Keys and values that the scheduler does not interpret.
 pub type Labels = BTreeMap<String, String>;

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::VolumeKind;
 use super::placement::Rule;
 use super::units::is_default;
-use super::volume_kind::VolumeKind;
 
 const DERIVED_NAME_BYTES_MAX: usize = 63;
 

@@ -4,6 +4,7 @@
 
 mod host;
 mod reboot;
+mod records;
 mod samples;
 mod wire;
 
@@ -17,6 +18,7 @@ use statemachine::{AgentId, Batch, Command, Reason, Source, Status, TaskId, Task
 
 pub use self::host::TestHost;
 pub use self::reboot::fail_tasks;
+pub use self::records::Records;
 pub use self::samples::{definition, job_spec, path, spec};
 pub use self::wire::PlainWire;
 use crate::jobs;

@@ -45,7 +45,7 @@ fn retirements(harness: &Harness) -> Retirements {
 }
 
 /// Runs a transfer to its end, and returns its target.
-fn complete(harness: &mut Harness, transfer: Transfer) -> AgentId {
+pub(super) fn complete(harness: &mut Harness, transfer: Transfer) -> AgentId {
     let target = transfer.phase.target().expect("a target");
     let number = start(harness, transfer);
     for phase in [Phase::Stopping, Phase::Installing, Phase::Done] {
@@ -61,7 +61,7 @@ fn complete(harness: &mut Harness, transfer: Transfer) -> AgentId {
     target
 }
 
-fn move_away(harness: &mut Harness) -> AgentId {
+pub(super) fn move_away(harness: &mut Harness) -> AgentId {
     let all = [unit(harness)];
     let transfer = plan_move(harness.state(), harness.host.view(), &all, &all[0]).expect("a plan");
     complete(harness, transfer)

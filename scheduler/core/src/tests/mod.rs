@@ -8,6 +8,7 @@ mod deployments;
 mod drains;
 mod end_causes;
 mod gangs;
+mod generations;
 mod golden;
 mod group_volumes;
 mod handover;

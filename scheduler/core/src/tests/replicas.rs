@@ -38,7 +38,7 @@ fn without_replica(spec: Spec) -> Harness {
     harness
 }
 
-fn running(spec: Spec, scale: Scale) -> Harness {
+pub(super) fn running(spec: Spec, scale: Scale) -> Harness {
     let mut harness = Harness::new(&[]);
     for number in 0..3 {
         let mut hello = harness.host.world.hello(None, AGENT);
@@ -64,7 +64,7 @@ fn containers(harness: &mut Harness) -> Vec<(AgentId, u32, u64)> {
     settle(harness).into_iter().map(|(agent, it)| (agent, it.number, it.container)).collect()
 }
 
-fn report_data(harness: &mut Harness, instance: &Instance, state: TaskState) {
+pub(super) fn report_data(harness: &mut Harness, instance: &Instance, state: TaskState) {
     report(harness, instance, state, |it| it.has_data = true);
 }
 

@@ -3,7 +3,8 @@
 use crate::model::{Scale, Service, Spec, State};
 use crate::template::{ExternalVolume, MountSource};
 
-fn exclusive(spec: &Spec) -> impl Iterator<Item = &ExternalVolume> {
+/// Iterates over the external volumes that only one instance at a time may use.
+pub(super) fn exclusive(spec: &Spec) -> impl Iterator<Item = &ExternalVolume> {
     let mounts = spec.template.containers.iter().flat_map(|it| &it.mounts);
     mounts.filter_map(|it| match &it.source {
         MountSource::External(volume) if !volume.shared => Some(volume),

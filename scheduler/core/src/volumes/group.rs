@@ -6,6 +6,7 @@ use std::sync::Arc;
 use statemachine::AgentId;
 use statemachine::agent::Agent;
 use statemachine::resources::{Resource, Scalar};
+use statemachine::task::Task;
 
 use super::anonymous;
 use super::holding::locate;
@@ -145,6 +146,21 @@ pub(crate) fn former_writer(state: &State, own: &Service, template: &Template) -
             });
         is_written.then_some(agent)
     })
+}
+
+/// Returns whether a restore on another host has taken all exclusive volumes of a definition from a task. The task can
+/// write only to the former copy, and is killed when its agent returns.
+pub(crate) fn is_left_behind(state: &State, view: View<'_>, spec: &Spec, task: &Task) -> bool {
+    let Some(group) = group_of(&spec.template) else { return false };
+    let has_left = |volume: &GroupVolume| {
+        find(state, &group, &volume.name)
+            .is_some_and(|it| it.instance.home.is_some() && it.instance.agent != task.agent)
+    };
+    let agent = view.cluster.agents.get(&task.agent);
+    task.kill.is_some()
+        && agent.is_none_or(|it| !it.connection.is_connected())
+        && super::external::exclusive(spec).next().is_none()
+        && spec.template.group_volumes().filter(|it| it.exclusive).all(has_left)
 }
 
 /// Returns the agent on which a service that a restore has lost uses one of a template's exclusive volumes. It may be
@@ -310,6 +326,9 @@ fn holder<'a>(
             restart_remedy(volume.instance.awaits_restore())
         )
     })?;
+    if let Some(hold) = super::newest::hold(state, view, &volume.instance) {
+        return Err(format!("cannot mount '{name}': {}", hold.describe(view, group.as_str())));
+    }
     // A namespace owns what is below it, even from before it existed.
     let is_in_namespace = state.platform.namespaces.namespace_of(group.as_str()).is_some();
     if !is_in_namespace && !needs.role.is_within(&volume.role) {

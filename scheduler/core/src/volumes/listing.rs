@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use statemachine::resources::Scalar;
+use statemachine::resources::{Resource, Scalar};
 use statemachine::task::Task;
 use statemachine::{AgentId, Principal, Role};
 
@@ -57,6 +57,8 @@ pub enum VolumeState {
     Unreachable,
     /// No agent has it.
     Lost,
+    /// Its agent has an older copy than the masters have counted.
+    Outdated,
     /// It is destroyed once it is unused and its agent is connected.
     Destroying,
 }
@@ -161,12 +163,19 @@ fn describe(
     };
     let lost = lost.iter().cloned().map(named);
     let Some(holding) = locate(cluster, &record.instance) else { return lost.collect() };
+    let is_outdated = |volume: &Resource| {
+        let known = state.generations.get(&record.instance.id).zip(volume.volume_id());
+        let known = known.and_then(|(all, (_, id))| all.get(id));
+        known.is_some_and(|it| it.outdated_on(holding.agent.id).is_some())
+            && !state.platform.backups.holds(holding.labels)
+    };
     let held = holding.volumes().map(|volume| Listed {
         agent: holding.agent.id,
         persistence_id: volume.volume_id().map(|(_, id)| id.clone()),
         size: Some(size(volume)),
         state: match is_retained {
             _ if record.is_discarded => VolumeState::Destroying,
+            _ if is_outdated(volume) => VolumeState::Outdated,
             _ if !holding.agent.connection.is_connected() => VolumeState::Unreachable,
             _ if holding.agent.used.iter().any(|used| used == volume) => VolumeState::InUse,
             _ if !writers(state, record).is_empty() => VolumeState::InUse,

@@ -17,6 +17,7 @@ pub(crate) mod lost_transfers;
 pub mod matching;
 pub(crate) mod members;
 mod name;
+pub mod newest;
 pub mod recovery;
 pub(crate) mod rehearsal;
 mod resize;

@@ -10,7 +10,7 @@ use statemachine::resources::Resource;
 
 use super::holding::locate;
 use super::users::{group_records, reservations};
-use crate::model::{Instance, Path, Spec, State, StopCause, VolumeOwner, Workload};
+use crate::model::{Instance, Path, Spec, State, StopCause, Uuid, VolumeOwner, Workload};
 use crate::placement::{reserved_by, size, volume_name};
 use crate::template::VolumeKind;
 
@@ -22,6 +22,8 @@ const DUMP_LABEL: &str = "mesolith.backup.dump";
 /// The volumes of one reservation, or one volume of another framework.
 #[derive(Clone, Debug, Default)]
 pub struct Part {
+    /// The id of the reservation, if it is the scheduler's.
+    pub id: Option<Uuid>,
     pub labels: Bytes,
     pub owner: Arc<str>,
     pub index: Option<u32>,
@@ -192,6 +194,7 @@ pub fn units(state: &State, cluster: &statemachine::State) -> Vec<Unit> {
             holding.into_iter().flat_map(super::Holding::volumes).cloned().collect(),
         );
         let mut part = Part {
+            id: Some(instance.id),
             labels: labels.clone(),
             owner: owner.as_str().into(),
             index: instance.index,

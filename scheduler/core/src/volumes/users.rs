@@ -7,7 +7,7 @@ use crate::model::{Instance, Service, State, VolumeRecord};
 use crate::template::Template;
 
 /// Iterates over the existing group volumes of a template.
-pub(super) fn group_records<'a>(
+pub(crate) fn group_records<'a>(
     state: &'a State,
     template: &'a Template,
 ) -> impl Iterator<Item = &'a VolumeRecord> {
@@ -15,16 +15,26 @@ pub(super) fn group_records<'a>(
     template.group_volumes().filter_map(move |it| Some(&**find(state, group.as_ref()?, &it.name)?))
 }
 
-/// Iterates over the labels of an instance's own volumes, its group volumes and its anonymous ones.
+/// Iterates over the reservations of an instance's own volumes, its group volumes and its anonymous ones.
+pub(crate) fn mounted<'a>(
+    state: &'a State,
+    service: &'a Service,
+    instance: &'a Instance,
+) -> impl Iterator<Item = &'a Instance> {
+    let anonymous = instance.replica.and_then(|it| state.retained.get(&it.id)).map(AsRef::as_ref);
+    let records =
+        group_records(state, &service.version_of(instance).spec.template).chain(anonymous);
+    let own = instance.reservation.as_ref().map(|_| instance);
+    own.into_iter().chain(records.map(|it| &it.instance))
+}
+
+/// Iterates over the labels of the reservations that an instance has [`mounted`].
 pub(crate) fn reservations<'a>(
     state: &'a State,
     service: &'a Service,
     instance: &'a Instance,
 ) -> impl Iterator<Item = &'a Bytes> {
-    let anonymous = instance.replica.and_then(|it| state.retained.get(&it.id)).map(AsRef::as_ref);
-    let records =
-        group_records(state, &service.version_of(instance).spec.template).chain(anonymous);
-    instance.reservation.iter().chain(records.filter_map(|it| it.instance.reservation.as_ref()))
+    mounted(state, service, instance).filter_map(|it| it.reservation.as_ref())
 }
 
 /// Returns whether a transfer keeps an instance from one of its volumes.

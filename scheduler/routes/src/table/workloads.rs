@@ -90,6 +90,8 @@ routes! {
     WIPE_VOLUMES = POST "services/{id}/wipe", WipeVolumes => () | Plan, Member, LARGE, Replayed;
     /// Give retained volumes to another service or owner
     MOVE_VOLUMES = POST "services/{id}/move-volumes", MoveVolumes => () | Plan, Member, LARGE, Replayed;
+    /// Continue with volumes whose copies are older than the masters have counted
+    ACCEPT_VOLUMES = POST "services/{id}/accept-volumes", () => () | Plan, Member, LARGE, Replayed;
     /// Allow empty volumes again after a restore of the masters
     CONFIRM_RESTORE = POST "confirm-restore", () => () | Plan, Administrator, LARGE, Replayed;
 

@@ -9,6 +9,7 @@ words! {
         Retained = "retained",
         Unreachable = "unreachable",
         Lost = "lost",
+        Outdated = "outdated",
         Destroying = "destroying",
     }
 
@@ -72,6 +73,8 @@ body! {
         pub origin: Option<String>,
         /// What a group volume is for. Unset if that was not recorded, as for a volume that was found on an agent.
         pub kind: Option<VolumeKind>,
+        /// The newest generation that is known. Unset until its agent has reported one.
+        pub generation: Option<u64>,
     }
 
     pub struct UndefinedWorkloads {

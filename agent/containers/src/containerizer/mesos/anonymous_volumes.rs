@@ -27,8 +27,11 @@ impl Components {
         if let Some(support) = &self.isolation.docker {
             let disk = DiskSource::Shared(PathBuf::new());
             let volume = Volume { role: replica.role.clone(), id: replica.volume.clone(), disk };
-            block_in_place(|| support.directories.check_data(&volume))
-                .map_err(|error| rejected(error.to_string()))?;
+            block_in_place(|| {
+                support.directories.check_data(&volume)?;
+                support.directories.check_generation(&volume, &container.message.generations)
+            })
+            .map_err(|error| rejected(error.to_string()))?;
         }
         let acquired = self.replicas.acquire(&container.id, replica).await;
         acquired

@@ -66,6 +66,7 @@ impl Components {
         let volume = Volume { role: role.into(), id: id.into(), disk };
         block_in_place(|| {
             let (directory, opened) = support.directories.find(&volume)?;
+            support.directories.check_generation(&volume, &container.message.generations)?;
             let has_root = container.has_root_authority;
             let record = support.directories.merge_record(&volume);
             let mut skipped = Vec::new();

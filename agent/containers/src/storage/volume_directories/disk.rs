@@ -23,7 +23,7 @@ use crate::storage::{access, root_volumes};
 
 /// Entries in a disk's `volumes` directory: the trash, and the disk's id.
 const TRASH: &str = ".trash";
-const DISK: &str = ".disk";
+pub(super) const DISK: &str = ".disk";
 
 /// A disk's open `volumes` directory, whose entries only the agent can replace.
 pub(super) struct Disk {

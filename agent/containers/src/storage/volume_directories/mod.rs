@@ -6,6 +6,7 @@
 
 mod disk;
 mod missing_data;
+mod records;
 mod stored;
 #[cfg(test)]
 mod tests;
@@ -23,11 +24,12 @@ use agent_sys::private_directory;
 use rustix::fs::{XattrFlags, fsetxattr, getxattr};
 use serde::{Deserialize, Serialize};
 use task_preparation::replica::is_anonymous;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 
 use self::disk::Disk;
 pub use self::disk::{check_mounted, clear_trash};
 pub use self::missing_data::{ARRIVAL_ROLES, ARRIVALS, INCOMPLETE};
+pub use self::records::Records;
 use super::access::Admissions;
 use super::root_volumes;
 use super::volume_paths::{DiskPath, VolumePath};
@@ -63,6 +65,7 @@ pub struct VolumeDirectories {
     disks: Mutex<BTreeMap<DiskSource, Arc<DiskState>>>,
     volume_list: Mutex<VolumeList>,
     admissions: Mutex<Admissions>,
+    records: watch::Sender<Records>,
     /// See [`VolumeDirectories::checkpointed_through`].
     checkpointed: u64,
 }
@@ -105,6 +108,7 @@ impl VolumeDirectories {
             disks,
             volume_list,
             admissions: Mutex::default(),
+            records: watch::Sender::new(Records::new()),
             checkpointed: u64::MAX,
         }
     }
@@ -271,6 +275,7 @@ impl VolumeDirectories {
             }
         }
         self.record(disk, existing);
+        self.load_records(desired.keys().filter(|volume| volume.disk == *disk));
         // After a failure, the next container with a volume on this disk retries.
         *done = is_done.then_some(desired);
     }
@@ -357,6 +362,9 @@ impl VolumeDirectories {
                 let why = "the volume's disk is not mounted, or a different disk is mounted there";
                 return Err(io::Error::other(why));
             }
+            Some(Some(id)) if *id != disk.id && !self.is_expected(volume) => {
+                self.mark_recreated(volume)?;
+            }
             Some(None) if !volume.disk.is_work_dirs() && !directory.exists() => {
                 let directory = volume.directory(&self.work_dir);
                 let why = "is missing: its disk is not mounted, or an older agent stored the volume in the disk's root";
@@ -366,9 +374,13 @@ impl VolumeDirectories {
             Some(None)
                 if generation_of(&directory).is_some_and(|generation_of| generation_of < since) =>
             {
+                self.remove_record(volume)?;
                 disk.move_to_trash(&directory)?;
             }
-            None if since != 0 && !is_anonymous(&volume.id) => disk.set_aside(volume)?,
+            None if since != 0 && !is_anonymous(&volume.id) => {
+                self.remove_record(volume)?;
+                disk.set_aside(volume)?;
+            }
             _ => {}
         }
         let since = tracked_volume.map_or(since, |tracked_volume| tracked_volume.since);
@@ -398,6 +410,7 @@ impl VolumeDirectories {
             if tracked_volume.disk.as_ref().is_some_and(|id| *id != disk.id) {
                 return Err(io::Error::other("the volume's disk is not mounted"));
             }
+            self.remove_record(volume)?;
             disk.move_to_trash(&disk.path_of(volume))
         };
         let discarded = discard().and_then(|()| self.unmark(volume, tracked_volume.since));

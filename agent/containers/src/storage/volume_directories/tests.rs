@@ -342,6 +342,9 @@ fn a_volume_continues_on_a_replaced_disk_only_on_request() {
     agent.find(&a).expect_err("its directory has other data");
     fs::remove_file(fixture.file("a")).expect("removed");
     agent.find(&a).expect("it starts empty");
+    agent.check_generation(&a, &[("a".to_owned(), 5)].into()).expect("that was requested");
+    let reported: Vec<_> = agent.records().borrow().values().map(|it| it.is_recreated).collect();
+    assert_eq!(reported, [true]);
 
     let roles = work.join("volumes").join(ARRIVALS).join("restore").join(ARRIVAL_ROLES);
     fs::create_dir_all(&roles).and_then(|()| fs::write(roles.join("b"), "r")).expect("announced");
@@ -349,4 +352,33 @@ fn a_volume_continues_on_a_replaced_disk_only_on_request() {
     agent.find(&b).expect_err("its data has not arrived");
     agent.set_lacks_data(&b, false).expect("installed");
     fixture.check(&[("a", 1), ("b", 2)], &[]);
+}
+
+#[test]
+fn a_copy_that_is_older_than_its_launch_is_neither_mounted_nor_advanced() {
+    use task_preparation::volume::{Advance, Owner, Record};
+
+    let (fixture, volume) = (Fixture::new(), Fixture::volume("a"));
+    let advance = |required, generation| {
+        let (id, role, host) = (volume.id.clone(), volume.role.clone(), "host".to_owned());
+        let owner = Owner::Group { group: "/shop".into() };
+        Advance {
+            record: Record { id, role, owner, kind: None, origin: None, host, generation },
+            required,
+        }
+    };
+    let reported = |since| {
+        let records = fixture.agent(&[("a", since)]).records();
+        records.borrow()[&volume].generation()
+    };
+    let agent = fixture.agent(&[("a", 1)]);
+    assert_eq!(reported(1), 0);
+    for (required, generation, expected) in [(0, 1, 1), (1, 2, 2), (0, 1, 2), (3, 4, 2), (0, 5, 5)]
+    {
+        agent.write_record(&volume, &advance(required, generation)).expect("written");
+        assert_eq!(reported(1), expected, "from {required} to {generation}");
+    }
+    agent.check_generation(&volume, &[("a".to_owned(), 5)].into()).expect("the newest copy");
+    agent.check_generation(&volume, &[("a".to_owned(), 6)].into()).expect_err("an older copy");
+    assert_eq!(reported(2), 0, "the record ends with its volume");
 }

@@ -90,6 +90,7 @@ enum Verb {
     },
     Wipe(volumes::Wipe),
     MoveVolumes(volumes::Move),
+    AcceptVolumes(volumes::Accept),
     ExportVolume(archive::Export),
     ImportVolume(archive::Import),
     Import(import::Import),
@@ -137,6 +138,9 @@ impl Service {
                 Verb::Wipe(verb) => verb.run(leader).await.context("cannot destroy the volumes"),
                 Verb::MoveVolumes(verb) => {
                     verb.run(leader).await.context("cannot move the volumes")
+                }
+                Verb::AcceptVolumes(verb) => {
+                    verb.run(leader).await.context("cannot accept the volumes")
                 }
                 Verb::ExportVolume(verb) => {
                     verb.run(leader).await.context("cannot export the volume")

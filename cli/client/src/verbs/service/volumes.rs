@@ -1,4 +1,4 @@
-//! `mesolith service volumes`, `wipe` and `move-volumes`, and the `--volume` flag.
+//! `mesolith service volumes`, `wipe`, `move-volumes` and `accept-volumes`, and the `--volume` flag.
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;
@@ -121,6 +121,22 @@ impl Move {
         let body = MoveVolumes { to: self.to.0, owner: self.owner };
         leader.call(routes::MOVE_VOLUMES.at(&self.from.0).with(&body)).await?;
         say(&format!("the volumes are retained for {}", body.to));
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+/// Continue with outdated volumes, such as those on a reverted disk, without the later writes
+#[derive(Debug, Args)]
+pub(super) struct Accept {
+    /// Id of a service that mounts the volumes, or of their group
+    #[arg(value_name = "SERVICE")]
+    id: ServiceId,
+}
+
+impl Accept {
+    pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
+        leader.call(routes::ACCEPT_VOLUMES.at(&self.id.0)).await?;
+        say("the volumes keep their present data, and their services start on it");
         Ok(ExitCode::SUCCESS)
     }
 }

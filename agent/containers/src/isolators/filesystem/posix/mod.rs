@@ -82,6 +82,9 @@ impl PersistentVolumes {
         let Some(info) = info else { return Ok(()) };
         let failed = cannot_use(&volume);
         let (directory, opened) = self.directories.find(&volume).map_err(failed)?;
+        self.directories
+            .check_generation(&volume, &container.message.generations)
+            .map_err(failed)?;
         self.directories.admit(&directory, spec).map_err(failed)?;
         // The owner changes only if no other container writes to the volume.
         if info.mode() == Mode::Rw

@@ -2,7 +2,8 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use task_preparation::replica::ANONYMOUS_SUFFIX;
+
+use crate::replica::ANONYMOUS_SUFFIX;
 
 /// What a group volume stands for in a Compose file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
