@@ -59,7 +59,7 @@ pub(super) fn accept(state: &State, id: &Path) -> Result<Vec<Event>, Rejection> 
         }));
     }
     if events.is_empty() {
-        return Err(Rejection::NotFound(format!("an outdated volume of {id}")));
+        return Err(Rejection::Conflict(format!("{id} has no outdated volume")));
     }
     Ok(events)
 }

@@ -59,7 +59,8 @@ impl Site {
 
     fn save(&mut self) {
         let volumes = unit(&self.harness).protected(self.owner());
-        save(&mut self.harness, "saved", volumes);
+        let snapshot = self.harness.state().platform.backups.catalog.len().to_string();
+        save(&mut self.harness, &snapshot, volumes);
         self.exchange();
     }
 
