@@ -7,7 +7,7 @@ use crate::program::{Running, Watch};
 use crate::restic::Repository;
 
 const PROBE: &str = "append-only-probe";
-/// The limit of the whole test, which makes about a hundred requests.
+/// The limit of each part of the test, which makes up to a hundred requests.
 const TIMEOUT: Duration = Duration::from_mins(15);
 /// What restic quotes if a server or a filesystem refuses a request.
 const REFUSALS: [&str; 8] = [
@@ -28,23 +28,32 @@ fn shows_refusal(messages: &str) -> bool {
     })
 }
 
+/// Returns a watch that fails after [`TIMEOUT`].
+fn deadline() -> impl FnMut() -> io::Result<()> {
+    let began = Instant::now();
+    move || {
+        if began.elapsed() < TIMEOUT {
+            return Ok(());
+        }
+        Err(io::Error::new(io::ErrorKind::TimedOut, "the repository does not respond"))
+    }
+}
+
 impl Repository {
-    /// Fails unless the storage refuses to delete a snapshot with these credentials, and deletes it with those for `pruning`.
-    pub fn check_append_only(&self, pruning: Option<&Self>) -> io::Result<()> {
-        let began = Instant::now();
-        let watch: Watch<'_> = &mut || {
-            if began.elapsed() < TIMEOUT {
-                return Ok(());
-            }
-            Err(io::Error::new(io::ErrorKind::TimedOut, "the repository does not respond"))
-        };
-        let probe = self.backup_stream(PROBE, watch, |it| it.write_all(PROBE.as_bytes()))?.id;
+    /// Stores a test snapshot, and returns its id. The repository then has a file of each kind.
+    pub fn store_probe(&self) -> io::Result<String> {
+        Ok(self.backup_stream(PROBE, &mut deadline(), |it| it.write_all(PROBE.as_bytes()))?.id)
+    }
+
+    /// Fails unless the storage refuses to delete a test snapshot with these credentials, and deletes it with those for `pruning`.
+    pub fn check_append_only(&self, probe: &str, pruning: Option<&Self>) -> io::Result<()> {
+        let watch: Watch<'_> = &mut deadline();
         let exists = |watch: Watch<'_>| {
-            self.snapshot_ids(watch).map(|ids| ids.iter().any(|it| it.starts_with(&probe)))
+            self.snapshot_ids(watch).map(|ids| ids.iter().any(|it| it.starts_with(probe)))
         };
         // Some versions of restic retry a refused deletion for a minute, and then exit with 0.
         let refusal = self.unlocked(watch, |watch| {
-            Running::start("restic", &mut self.command(&["forget", &probe]))?
+            Running::start("restic", &mut self.command(&["forget", probe]))?
                 .wait_for_message(shows_refusal, watch)
         });
         // The killed process leaves its exclusive lock.
@@ -69,7 +78,7 @@ impl Repository {
         // restic retries a wrong login for long.
         pruning.open().map_err(|error| failed(&error))?;
         pruning
-            .run(&["forget", "--quiet", &probe], watch)
+            .run(&["forget", "--quiet", probe], watch)
             .map_err(|error| failed(&error))
             .inspect_err(|_| drop(self.remove_stale_locks()))?;
         if exists(watch)? { Err(failed(&"a test snapshot still exists")) } else { Ok(()) }

@@ -10,6 +10,8 @@ use super::settings::Repositories;
 /// or has not even refused the deletion of a snapshot.
 pub(super) async fn check(repositories: Repositories) -> io::Result<bool> {
     let Repositories { cluster, volumes, pruning, .. } = repositories;
+    let own = cluster.clone();
+    let snapshot = tokio::task::spawn_blocking(move || own.store_probe()).await??;
     let probed = storage_probe::check(&[&cluster, &volumes]).await;
     match &probed {
         Ok(()) => {}
@@ -22,7 +24,8 @@ pub(super) async fn check(repositories: Repositories) -> io::Result<bool> {
             )));
         }
     }
-    let check = move || cluster.check_append_only(pruning.as_ref().map(|[cluster, _]| cluster));
+    let check =
+        move || cluster.check_append_only(&snapshot, pruning.as_ref().map(|[cluster, _]| cluster));
     tokio::task::spawn_blocking(check).await??;
     Ok(probed.is_ok())
 }

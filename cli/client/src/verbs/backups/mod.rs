@@ -298,7 +298,8 @@ impl Enable {
         }
         if is_tested && read(&leader, None).await?.is_append_only_unknown {
             say(
-                "warning: the storage denies deletions, but it is unknown whether an agent could overwrite backups; the leader's log has the cause",
+                "warning: the storage denies deletions, but it is unknown whether an agent could overwrite backups; \
+                 the leader's log has the cause",
             );
         }
         say("backups are on; `mesolith backup status` shows them");
