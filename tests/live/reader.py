@@ -37,7 +37,9 @@ class Reader:
         self.compose_files = ["compose.yaml"]
         # The hosts, by their names on the pages.
         self.names = {it.name: it for it in hosts}
-        self.substitutions = {"/mnt/backups": f"{hosts.directory}/backups", "/etc/mesolith": f"{hosts.directory}/etc"}
+        # The pages' repository is on another disk than the volumes.
+        hosts.runtime_dirs.append(repository := Path("/dev/shm", f"{hosts.directory.name}-backups"))
+        self.substitutions = {"/mnt/backups": str(repository), "/etc/mesolith": f"{hosts.directory}/etc"}
         self.substitutions |= {"/usr/share/doc/mesolith": str(ROOT), "/var/lib/mesolith": str(hosts.all[0].work_dir)}
         self.cwd = hosts.directory / "cwd"
         self.cwd.write_text(str(hosts.directory))

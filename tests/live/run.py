@@ -27,6 +27,7 @@ from scenarios import (
     backups_recovery,
     backups_repository,
     backups_restores,
+    backups_saved,
     backups_storage,
     bad_releases,
     batch_queue,
@@ -367,7 +368,7 @@ ON_REQUEST |= {"swarm-comparison": bad_releases.run_swarm}
 ON_REQUEST |= {"second-day": compose_second_day.run, "compose-traefik": compose_traefik.run}
 ON_REQUEST |= {"usage-benchmark": usage.run_benchmark}
 ON_REQUEST |= {"ingress-long": ingress.run_long, "h2spec": ingress_local.run_h2spec, "ingress-sites": ingress_sites.run}
-ON_REQUEST |= {"backups-cost": backups_cost.run, "backups-mounts": backups_mounts.run}
+ON_REQUEST |= {"backups-cost": backups_cost.run, "backups-mounts": backups_mounts.run, "backups-saved": backups_saved.run}
 ON_REQUEST |= {"backups-proof": backups_proof.run, "backups-faults": backups_faults.run, "backups-features": backups_features.run}
 ON_REQUEST |= {"operations-proof": operator_sequences.run_proof}
 ON_REQUEST |= {"backups-repository": backups_repository.run, "backups-owner": backups_repository.run_owner}

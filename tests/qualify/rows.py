@@ -96,7 +96,7 @@ def rows(seed: int) -> list[Row]:
         live("applications", "compose-proof", "compose-lost-host", "second-day", "other-builders"),
         live("sequences", "operations-proof"),
         live("data", "backups-proof", "backups-faults", "backups-features", "backups-cost", "backups-mounts", "patroni"),
-        live("repository", "backups-repository", "backups-owner", "backups-append-only", "backups-storage", "backups-files"),
+        live("repository", "backups-repository", "backups-owner", "backups-append-only", "backups-storage", "backups-files", "backups-saved"),
         live("failover", "volume-failover", "volume-failover-partitions", "lost-failover"),
         live("traffic", "network-long", "network-vxlan", "uninterrupted", "ingress-long", "ingress-sites", "grpc"),
         live("batch", "mpi", "snakemake", "shares-long"),

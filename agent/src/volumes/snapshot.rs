@@ -89,7 +89,8 @@ pub(super) fn back_up(
         .inspect_err(|_| drop(work.check().and_then(|()| fs::remove_file(&manifest))))?;
     next.snapshot = Some(stored.id.clone());
     keep(host, &next, &manifest);
-    Ok(Snapshot { delay_ms, ..stored })
+    let is_on_own_disk = volumes.iter().any(|(_, data)| repository.shares_disk_with(data));
+    Ok(Snapshot { delay_ms, is_on_own_disk, ..stored })
 }
 
 /// Does what needs neither the repository nor a pause. Returns the time from which changes count, if only the pause is left.

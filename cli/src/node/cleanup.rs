@@ -8,7 +8,7 @@ use std::time::{Duration, Instant, SystemTime};
 use agent_sys::remove::{clear, remove};
 use anyhow::{Context, ensure};
 
-use super::daemons::{Daemon, runtime_dir};
+use super::daemons::{Daemon, LOCAL_BACKUPS, runtime_dir};
 use super::host::Host;
 use super::{change, machine, units};
 
@@ -73,7 +73,12 @@ pub(crate) fn delete(host: &Host, kept: Kept) -> anyhow::Result<Vec<PathBuf>> {
     let entries = fs::read_dir(&agent).into_iter().flatten().flatten();
     let entries = entries
         .map(|it| (it.path(), kept.volumes && VOLUMES.iter().any(|name| it.file_name() == *name)));
-    let own = [("run", false), (Daemon::Master.name(), kept.journal), ("node", kept.journal)];
+    let own = [
+        ("run", false),
+        (Daemon::Master.name(), kept.journal),
+        (LOCAL_BACKUPS, kept.journal),
+        ("node", kept.journal),
+    ];
     for (path, is_kept) in
         entries.chain(own.map(|(name, it)| (host.work_dir.join(name), it))).collect::<Vec<_>>()
     {

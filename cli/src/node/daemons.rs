@@ -14,6 +14,8 @@ use pki::Role;
 
 use super::host::Host;
 
+/// The directory, beside the journal, with the master's hourly backups.
+pub(super) const LOCAL_BACKUPS: &str = "master-backups";
 /// The distance from a master's port to that of its DNS server.
 const DNS_PORT_OFFSET: u16 = 3;
 const ISOLATION: &str = "cgroups/all,filesystem/linux,namespaces/pid,namespaces/ipc,volume/secret";
@@ -81,9 +83,10 @@ impl Daemon {
                 joins
                     || !host.profile.is_announced
                     || fs::read_dir(&journal).is_ok_and(|mut it| it.next().is_some()),
-                "the only master's journal is missing from {}; restore a backup there, \
+                "the only master's journal is missing from {}; restore a backup there, such as the newest in {}, \
                  or run `mesolith leave --force` before you create a new cluster",
-                journal.display()
+                journal.display(),
+                host.work_dir.join(LOCAL_BACKUPS).display()
             );
             flags.push(flag("join", joins));
         } else {
@@ -138,6 +141,7 @@ impl Daemon {
         match self {
             Self::Master => {
                 flags.extend([flag("hostname-lookup", false), flag("dns-port", dns_port)]);
+                flags.push(("journal-backup-dir", host.work_dir.join(LOCAL_BACKUPS).into()));
             }
             Self::Agent => flags.extend([
                 flag("hostname", &profile.node.name),

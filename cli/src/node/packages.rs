@@ -16,7 +16,6 @@ const APT_FLAGS: [&str; 4] = ["-qq", "-y", "--no-install-recommends", "-oDPkg::L
 
 /// Installs the missing packages. A host can do without public CAs, if it uses only pushed images.
 pub(crate) fn install_missing() -> anyhow::Result<()> {
-    install_for_backups();
     if !has_program("nft") {
         install("nftables").context(
             "cannot install nftables, which the cluster network needs; install it, and run this again",
@@ -54,16 +53,23 @@ pub(crate) fn provide_wireguard(may_install: bool) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Installs what backups and moves need. A host can do without, until one runs.
-pub(super) fn install_for_backups() {
-    for program in ["restic", "rsync"].into_iter().filter(|it| !has_program(it)) {
-        if let Err(error) = install(program) {
-            say(&format!(
-                "warning: cannot install {program}, which backups need: {}",
-                chain(&error)
-            ));
-        }
+/// Fails unless the host has what backups and moves need. Only daemons that run as `units` have their packages installed.
+pub(crate) fn provide_for_backups(units: bool) -> anyhow::Result<()> {
+    // Daemons in the foreground inherit the caller's PATH.
+    let inherited = std::env::var_os("PATH").filter(|_| !units).unwrap_or_default();
+    let is_inherited = |name: &str| {
+        std::env::split_paths(&inherited).any(|dir| dir.is_absolute() && dir.join(name).exists())
+    };
+    for program in
+        ["restic", "rsync"].into_iter().filter(|it| !has_program(it) && !is_inherited(it))
+    {
+        let failed = || {
+            format!("backups and moves of volumes need {program}; install it, and run this again")
+        };
+        ensure!(units, failed());
+        install(program).with_context(failed)?;
     }
+    Ok(())
 }
 
 fn has_program(name: &str) -> bool {

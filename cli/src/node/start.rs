@@ -84,8 +84,10 @@ pub(crate) async fn run(
         Mode::Systemd => {
             if host.profile.agent_port.is_some() {
                 packages::install_missing()?;
-            } else {
-                packages::install_for_backups();
+            }
+            // A running node stays upgradable. The condition `restic-unsuitable` reports what it lacks.
+            if occasion != Occasion::Upgrade {
+                packages::provide_for_backups(true)?;
             }
             let outdated: Vec<_> = Daemon::of(host)
                 .filter(|it| occasion == Occasion::Upgrade && units::is_outdated(*it))

@@ -122,6 +122,9 @@ impl Init {
             return self.host.update(&host, Role::Master, None).await;
         }
         let (mut host, now) = (self.host.plan(Role::Master, None)?, pki::now());
+        if mode != start::Mode::None {
+            packages::provide_for_backups(mode == start::Mode::Systemd)?;
+        }
         let runs_agent = host.profile.agent_port.is_some() && mode != start::Mode::None;
         if self.no_encryption {
             host.profile.master_flags.push("--no-network-encryption".into());
@@ -187,6 +190,9 @@ async fn announce(mut host: Host) -> anyhow::Result<()> {
     say(&format!(
         "the web UI is at https://{address}/; `mesolith token create` prints a token to sign in"
     ));
+    if !host.work_dir.join(RESTORED).exists() {
+        say("no data has a backup on another disk until you run `mesolith backup enable`");
+    }
     say(
         "add two masters over SSH with `mesolith node add --role master HOST HOST`, or join hosts yourself:",
     );

@@ -33,8 +33,8 @@ pub(super) struct RecoveryFlags {
     #[arg(long = "restore", value_name = "REPOSITORY", conflicts_with_all = ["authority", "certificate_lifetime"])]
     pub(super) repository: Option<String>,
 
-    /// Restore beside the running original: write no backup, send no webhook, order no certificate, start no scheduled job and no
-    /// service that writes to a host path
+    /// Restore beside the running original: let no container reach the outside, write no backup, send no webhook or log, order no
+    /// certificate, and start no scheduled job and no service that writes to a host path
     #[arg(long, requires = "repository")]
     rehearsal: bool,
 
@@ -200,6 +200,9 @@ pub(super) async fn follow(
     since_ms: u64,
     late: &LateSnapshots,
 ) -> anyhow::Result<()> {
+    say(
+        "only administrators are accepted until `mesolith backup confirm-restore`; its --dry-run lists the access in the backup",
+    );
     let overview = read(leader, None).await?;
     let transfers = overview
         .transfers

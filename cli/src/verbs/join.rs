@@ -11,10 +11,10 @@ use pki::client::{self, ClientError};
 use pki::{JoinToken, Leaf, Role};
 use tokio::time::{Instant, sleep};
 
-use crate::node::change;
 use crate::node::host::Host;
 use crate::node::setup::{self, HostFlags};
 use crate::node::start::{self, Occasion};
+use crate::node::{change, packages};
 
 /// How long reachable masters may take to elect a leader.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
@@ -111,6 +111,10 @@ impl Join {
             token.context("a token is required; create one with `mesolith node token create`")?;
         let cluster = client::verify_cluster(&token).await.map_err(explain)?;
         let host = self.host.plan(token.role, Some(&cluster.master))?;
+        let mode = self.host.mode()?;
+        if mode != start::Mode::None {
+            packages::provide_for_backups(mode == start::Mode::Systemd)?;
+        }
         let (dir, existed) = (host.dir(), [host.work_dir.exists(), host.dir().path().exists()]);
         setup::create(&host)?;
         let deadline = Instant::now() + ELECTION_TIMEOUT;

@@ -14,6 +14,8 @@ pub(crate) trait Committed: Debug + Send + Sync {
     fn platform(&self) -> Platform;
     /// Returns the cluster's time.
     fn time(&self) -> Time;
+    /// Returns whether a restore awaits its confirmation.
+    fn is_access_suspended(&self) -> bool;
 }
 
 /// The platform's committed state at one index.
@@ -38,6 +40,11 @@ impl Access {
     /// Returns the committed state, once the journal is open.
     pub(crate) fn platform(&self) -> Option<Platform> {
         Some(self.committed.get()?.upgrade()?.platform())
+    }
+
+    /// Returns whether the tokens and grants in the state count only for administrators.
+    pub(super) fn is_suspended(&self) -> bool {
+        self.committed.get().and_then(Weak::upgrade).is_some_and(|it| it.is_access_suspended())
     }
 
     /// Returns the cluster's time, once the journal is open.

@@ -104,6 +104,9 @@ impl Access {
                 if namespaces.is_administrator(name, groups) {
                     return Standing::Administrator;
                 }
+                if self.is_suspended() && namespaces.memberships_of(name, groups).is_some() {
+                    return Standing::Limited(Vec::new());
+                }
                 let grant = namespaces.frameworks().get(&**name);
                 if let Some(acls) = grant.and_then(|grant| self.granted_acls.of(name, grant)) {
                     return Standing::Framework(acls);

@@ -3,6 +3,7 @@
 use http::HeaderMap;
 use identity::token::{Bearer, TokenError};
 use protocol::access::authorization;
+use scheduler_api::permissions::is_administrator;
 use statemachine::Principal;
 
 use super::Access;
@@ -25,6 +26,11 @@ impl Access {
                 bearer.id(),
                 token.principal
             )));
+        }
+        if self.is_suspended() && !is_administrator(&self.permissions(Some(&token.principal))) {
+            return Err(TokenError::Ended(
+                "the masters were restored, and accept only administrators; ask one to run `mesolith backup confirm-restore`".into(),
+            ));
         }
         Ok(token.principal.clone())
     }

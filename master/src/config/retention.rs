@@ -53,6 +53,16 @@ pub struct JournalFlags {
     )]
     #[serde(serialize_with = "protocol_server::listing::path")]
     pub journal_archive_dir: Option<PathBuf>,
+    /// Save the current state and its encryption keys in this directory every hour, for `mesolith backup restore`. The last
+    /// three backups stay, and the first of each of the last three days.
+    #[arg(
+        long,
+        help_heading = "Journal",
+        alias = "journal_backup_dir",
+        env = "MESOLITH_JOURNAL_BACKUP_DIR"
+    )]
+    #[serde(serialize_with = "protocol_server::listing::path")]
+    pub journal_backup_dir: Option<PathBuf>,
     /// Close a history segment after this many bytes of committed entries.
     #[arg(long, help_heading = "Journal", alias = "journal_segment_bytes",
           env = "MESOLITH_JOURNAL_SEGMENT_BYTES",

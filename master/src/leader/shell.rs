@@ -71,6 +71,8 @@ pub(crate) struct Shell {
     pub(crate) scheduler: scheduler_core::Options,
     /// The last term in which this master led.
     pub(crate) led: Option<u64>,
+    /// The journal's directory, if it can be a [copy](crate::quorum::origin).
+    pub(crate) directory: Option<std::path::PathBuf>,
     /// The address for clients, if it differs from the quorum address.
     pub(crate) public: Option<Arc<str>>,
 }
@@ -205,7 +207,8 @@ impl Shell {
         core.follow_whitelist(self.whitelist.as_ref());
         let committed = self.committed.machines().scheduler.clone();
         core.scheduler = scheduler_core::Scheduler::new(committed, self.scheduler.clone());
-        if core.state().cluster.term < self.journal.recovery_term() {
+        let is_copy = self.directory.as_deref().is_some_and(crate::quorum::origin::is_copy);
+        if is_copy || core.state().cluster.term < self.journal.recovery_term() {
             core.scheduler.note_restore();
         }
         core.wire.hooks = self.hooks.clone().map(crate::wire::hooks::LaunchHooks::new);

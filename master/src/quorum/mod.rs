@@ -6,6 +6,7 @@ pub(crate) mod features;
 pub(crate) mod handoff;
 pub(crate) mod keys;
 pub(crate) mod leadership;
+pub(crate) mod origin;
 pub(crate) mod problems;
 pub(crate) mod relocation;
 pub(crate) mod replica;

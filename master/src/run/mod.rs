@@ -293,9 +293,9 @@ fn start(
         hooks: crate::wire::hooks::Decorator::of(&modules.hooks),
         scheduler: config.services.scheduler(config.ping_timeout()),
         led: None,
+        directory: Some(config.work_dir.clone()),
         public: Some(config.public_address()).filter(|it| *it != config.address()).map(Into::into),
     };
-    let documents = Documents::start(committed.clone());
     let fencing = fence_directory(committed.clone(), config.work_dir.clone());
     let master = Arc::new(Master {
         config: config.clone(),
@@ -307,6 +307,7 @@ fn start(
         audit: crate::service::audit_backlog::Auditor::new(services.features.connect_options()),
         next_key: tokio::sync::Mutex::default(),
         leadership,
+        documents: Documents::start(committed.clone()),
         committed,
         streams: Streams::new(inbox.clone()),
         inbox,
@@ -326,7 +327,6 @@ fn start(
         ),
         rejected_agents: RejectionLog::default(),
         render_pool: RenderPool::for_host(),
-        documents,
         names,
         budget: services.budget.clone(),
         listeners: Arc::new(Semaphore::new(config.max_operator_event_stream_subscribers as usize)),
@@ -369,5 +369,10 @@ fn spawn_background(master: &Arc<Master>) -> impl Send + use<> {
         runner.spawn(crate::service::backups::BackupAdapter(master.clone())),
         runner.spawn(crate::service::failover::FailoverAdapter(master.clone())),
         crate::service::backups::stale_locks::spawn_removal(master.clone()),
+        crate::service::backups::local::spawn(master.clone()),
+        crate::quorum::origin::spawn_marking(
+            master.config.work_dir.clone(),
+            master.leadership.clone(),
+        ),
     )
 }

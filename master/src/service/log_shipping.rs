@@ -36,9 +36,10 @@ impl Source for ShippingSource {
         self.is_published = setting.url.is_some();
         // Without the headers, agents pause, and later resume at their saved positions.
         let headers = headers(master, &machines.scheduler.platform);
-        let (Some(url), Some(since), Ok(headers)) =
-            (setting.url.as_deref(), setting.since, headers)
-        else {
+        // The receiver belongs to the original of a rehearsal.
+        let url =
+            setting.url.as_deref().filter(|_| !machines.scheduler.platform.backups.is_rehearsal());
+        let (Some(url), Some(since), Ok(headers)) = (url, setting.since, headers) else {
             table.remove(SHIPPING_KEY);
             return;
         };

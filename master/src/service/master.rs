@@ -80,6 +80,10 @@ impl Committed for Master {
         Platform(self.committed.machines())
     }
 
+    fn is_access_suspended(&self) -> bool {
+        self.committed.machines().scheduler.is_access_suspended()
+    }
+
     fn time(&self) -> Time {
         self.now()
     }

@@ -83,6 +83,7 @@ impl LeaderLoop {
             hooks: hook.map(|decorate| Decorator(Arc::new(decorate))),
             scheduler: scheduler_core::Options::default(),
             led: None,
+            directory: None,
             public: None,
             whitelist: None,
             discovery: crate::leader::Discovery::default(),

@@ -60,7 +60,7 @@ test("an operator restores a backup, puts back the replaced data, and deletes a 
     await see(VOLUME, "dialog");
     await confirm();
   };
-  await see("Current", "table");
+  await see("On its own disk", "table");
   await see("Extracted", "table");
   await checkLayout("backups-volumes");
   writeFileSync(note, "later");

@@ -52,6 +52,33 @@ impl std::fmt::Debug for Settings {
     }
 }
 
+/// The key that opens the repository.
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
+#[expect(missing_debug_implementations, reason = "it is a secret")]
+pub struct RecoveryKey {
+    pub key: String,
+}
+
+/// The access that restored masters give once their restore is confirmed.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct RestoredAccess {
+    /// Whether a restore awaits its confirmation. Otherwise the list is empty.
+    pub is_unconfirmed: bool,
+    pub grants: Vec<Grant>,
+}
+
+/// One token, permission or node.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "RestoredGrant")]
+pub struct Grant {
+    /// A principal, a group of single sign-on, or a node.
+    pub holder: String,
+    pub access: String,
+    /// The command that revokes it.
+    pub revocation: String,
+}
+
 /// Where a cluster was restored from.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Recovery {
@@ -164,6 +191,9 @@ pub struct Overview {
     pub unrestorable: Vec<String>,
     /// The writable mounts that no backup includes.
     pub unprotected: Vec<Unprotected>,
+    /// Describes the data that has no backup on another disk, with the remedy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub exposure: Option<String>,
 }
 
 /// A writable mount that backups leave out.
@@ -191,6 +221,8 @@ pub struct Subject {
     pub is_excluded: bool,
     /// Whether its latest attempt has failed, or its latest backup is older than two intervals.
     pub is_overdue: bool,
+    /// Whether its latest backup is on its own disk, and would be lost with it.
+    pub is_on_own_disk: bool,
     pub failed_ms: Option<u64>,
     pub failure: Option<String>,
     /// Set while a backup runs.

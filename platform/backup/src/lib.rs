@@ -6,6 +6,7 @@
 pub mod api;
 mod append_only;
 pub mod credentials;
+mod disks;
 pub mod kept;
 pub mod listing;
 mod measure;

@@ -82,6 +82,9 @@ pub struct Snapshot {
     /// For volumes, the disk space that their files occupy. A snapshot without a description does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub allocated_bytes: Option<u64>,
+    /// Whether the repository is on a disk that also has the saved data.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_on_own_disk: bool,
     /// For a restore, its first id, if `restic copy` or `restic tag` has changed that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub original: Option<String>,

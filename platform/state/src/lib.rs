@@ -12,6 +12,7 @@ pub mod backups;
 pub mod conditions;
 mod decide;
 pub mod failover;
+pub mod grants;
 pub mod images;
 pub mod ingress;
 pub mod logs;

@@ -72,7 +72,7 @@ pub fn mismatch(
                 && agent.unreachable_since.is_some()
                     == (*problem.code == *Code::AGENT_UNREACHABLE.name)
         }),
-        "cluster" => state.is_restore_unconfirmed,
+        "cluster" => state.is_access_suspended(),
         "backup" if Some(problem.key()) == unverified => true,
         "group" if *problem.code == *Code::BACKUPS_OFF.name && has_unprotected => true,
         "backup"

@@ -59,7 +59,7 @@ impl Stored {
 }
 
 fn snapshot(id: &Arc<str>) -> Snapshot {
-    Snapshot { id: id.clone(), bytes: 1, delay_ms: 0, allocated_bytes: Some(1) }
+    Snapshot { id: id.clone(), bytes: 1, allocated_bytes: Some(1), ..Snapshot::default() }
 }
 
 impl Repository {

@@ -140,3 +140,4 @@ class Site:
         host.init(self.resources(host), f"--restore={repository}", f"--key-file={self.hosts.directory / 'key'}", *flags)
         wait("the volumes", lambda: "all volumes are restored" in host.log() or "lacks volumes" in host.log(), self.timeout)
         assert "lacks volumes" not in host.log(), host.log()[-3000:]
+        self.hosts.cli("backup", "confirm-restore", env=self.hosts.administrator() | {"MESOLITH_MASTER": host.address})

@@ -109,6 +109,7 @@ def run_conflict(mesolith: str, _: Random) -> None:
         restore_masters(master)
         lost.start()
         wait("the retained copy", lambda: list(lost.work_dir.glob("agent/volumes/.conflicts/*/*/diverged")))
+        hosts.cli("backup", "confirm-restore")
         shop.sh("test ! -e /a/diverged")
 
 
@@ -143,6 +144,7 @@ def run_interrupted(mesolith: str, _: Random) -> None:
         finally:
             target.run("chattr", "-a", copies)
         hosts.cli("agent", "gone", source.name, "--yes")
+        hosts.cli("backup", "confirm-restore")
 
         def is_refused() -> bool:
             assert not list(copies.glob("*/rows")), "the service has started on an empty volume"
@@ -167,7 +169,9 @@ def check_settings(shop: Shop, repository: Path) -> str:
     wrong = hosts.cli("backup", "enable", repository, check=False, env=hosts.administrator() | {"MESOLITH_RECOVERY_KEY": "0" * 40})
     assert "does not open" in wrong.stderr, wrong
     hosts.cli("backup", "now", timeout=300)
-    assert "backup" not in problems(hosts) and str(repository) not in shop.run("backup", "status")
+    assert "get no backups" not in problems(hosts) and "no recent backup" not in problems(hosts)
+    assert "on its own disk" in shop.run("backup", "status") and hosts.cli("backup", "key").strip() == key
+    assert str(repository) not in shop.run("backup", "status")
     assert "Not authorized" in shop.run("service", "restore", "other/db", status=1)
     return key
 
@@ -312,6 +316,8 @@ def check_cluster(shop: Shop, spare: Host, repository: Path, key: str) -> None:
     spare.init(RESOURCES, f"--restore={repository}", f"--key-file={hosts.directory / 'key'}")
     wait("the volumes", lambda: "all volumes are restored" in spare.log())
     shop.environment["MESOLITH_MASTER"] = spare.address
+    assert "only administrators" in shop.run("service", "list", status=1)
+    hosts.cli("backup", "confirm-restore")
     assert shop.sh("cat /a/final") == "last\n" and list(hosts.nodes()) == [spare.name]
     assert json.loads(hosts.request("GET", "/nodes")[1])["ca_hash"] == authority
     hosts.cli("backup", "now", timeout=300)

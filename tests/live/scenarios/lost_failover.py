@@ -93,6 +93,6 @@ def check_restore(database: Database, masters: list[Host], absence: Callable[[Ho
 
 def check_former_copy(database: Database, former: Host) -> None:
     site, since_ms = database.site, time.time() * 1000
-    wait("the refusal", lambda: "may be outdated" in site.member("backup", "now", "team/shop", check=False).stderr, site.timeout)
-    assert all(it["atMs"] < since_ms for it in json.loads(site.member("backup", "list", "team/shop", "--json")))
+    wait("the refusal", lambda: "may be outdated" in site.admin("backup", "now", "team/shop", check=False).stderr, site.timeout)
+    assert all(it["atMs"] < since_ms for it in json.loads(site.admin("backup", "list", "team/shop", "--json")))
     assert former not in database.writers()

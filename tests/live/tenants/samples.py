@@ -316,6 +316,8 @@ admin    DELETE /api/logs/shipping
 member   GET    /api/backups
 admin    PUT    /api/backups/settings {"repository": "none"}
 admin    DELETE /api/backups/settings
+admin    GET    /api/backups/key
+admin    GET    /api/backups/restored-access
 admin    POST   /api/backups/requests {}
 operator POST   /api/backups/requests {"path": "zebra"}
 operator POST   /api/backups/cancellations {"path": "zebra"}

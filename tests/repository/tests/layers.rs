@@ -36,7 +36,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("scheduler/api", "views handlers dispatch change"),
     (
         "platform/backup",
-        "credentials tags program pipe measure version restic listing append_only kept orders api",
+        "credentials tags program pipe measure version restic listing disks append_only kept orders api",
     ),
     ("scheduler/compose", "limits node yaml redact syntax model load translate"),
     ("platform/channel", "proto reports message convert codec rpc stored view_file feed"),

@@ -57,6 +57,11 @@ impl ServiceError {
         error.downcast_ref::<Self>().is_some_and(|rejection| rejection.code == code)
     }
 
+    /// Returns whether an error says that the master's release lacks the route.
+    pub(crate) fn is_unknown_route(error: &anyhow::Error) -> bool {
+        error.is::<TooOld>()
+    }
+
     /// Returns whether an error says that the client is not authenticated or not authorized.
     pub(crate) fn is_denied(error: &anyhow::Error) -> bool {
         Self::has(error, ErrorCode::Unauthenticated) || Self::has(error, ErrorCode::Forbidden)

@@ -1,5 +1,6 @@
 //! `/api/backups`: the settings of backups, and the requests for backups, restores and moves.
 
+mod access;
 mod copies;
 mod files;
 mod restore;
@@ -39,6 +40,8 @@ pub(crate) async fn handle(call: &Call<'_>) -> Result<Response<Body>, ApiError> 
         BACKUPS => show(call).await?,
         ENABLE_BACKUPS(settings) => enable(call, &settings).await?,
         DISABLE_BACKUPS => disable(call).await?,
+        RECOVERY_KEY => access::recovery_key(call).await?,
+        RESTORED_ACCESS => access::restored(call).await?,
         REQUEST_BACKUP(selection) => request(call, &selection).await?,
         CANCEL_BACKUP(selection) => cancel_backup(call, &selection).await?,
         RESTORE_VOLUMES(selection) => restore::handle(call, selection).await?,

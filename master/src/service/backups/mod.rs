@@ -5,6 +5,7 @@ mod append_only;
 pub(super) mod blobs;
 pub(crate) mod conflicts;
 mod exclusion;
+pub(crate) mod local;
 pub(crate) mod overview;
 pub(crate) mod presence;
 pub(crate) mod recovery;

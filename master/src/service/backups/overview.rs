@@ -3,12 +3,13 @@
 use backup::api::{self, Overview, Subject};
 use controllers::conditions::Overdue;
 use platform_state::backups::{
-    CLUSTER, Deletion, Phase, REPOSITORY, Source, State, Transfer, Volume,
+    CLUSTER, Deletion, Phase, REPOSITORY, Source, State, Transfer, Volume, is_any_under,
 };
 use scheduler_api::Context;
 use scheduler_api::permissions::{is_administrator, may_view_path};
 use scheduler_api::restores::earliest;
 use scheduler_core::services::unreported_data;
+use scheduler_core::volumes::exposure::{self, exposed};
 use scheduler_core::volumes::restorable::{JOURNAL_FAILED, saved_times};
 use scheduler_core::volumes::units::{Part, Unit};
 use scheduler_core::volumes::unprotected::{unprotected, unrestorable};
@@ -95,7 +96,7 @@ pub(crate) fn subjects(
         state.latest_times(),
         Vec::new(),
     );
-    let saved = saved_times(state);
+    let (saved, is_on_own_disk) = (saved_times(state), state.disk_sharing());
     let mut add = |unit: &Unit, part: &Part| {
         let is_excluded = unit.is_excluded(part);
         for volume in part.volumes() {
@@ -106,6 +107,7 @@ pub(crate) fn subjects(
                 host: hostname(view.cluster, part.agent),
                 is_excluded,
                 is_overdue: subject.is_overdue && !is_excluded,
+                is_on_own_disk: subject.last_ms.is_some() && is_on_own_disk(&volume),
                 ..subject
             });
         }
@@ -133,8 +135,11 @@ pub(crate) fn subjects(
     }
     subjects.sort_by(|a, b| a.name.cmp(&b.name));
     if is_shown(&Part::default()) {
-        subjects
-            .push(all.describe((CLUSTER, api::CLUSTER.into()), state.journal().map(|it| it.at)));
+        let journal = state.journal();
+        subjects.push(Subject {
+            is_on_own_disk: journal.is_some_and(|it| it.details.is_on_own_disk),
+            ..all.describe((CLUSTER, api::CLUSTER.into()), journal.map(|it| it.at))
+        });
         subjects.push(all.describe(
             (REPOSITORY, api::VERIFICATION.into()),
             Some(state.verified_at).filter(|it| it.0 > 0),
@@ -222,7 +227,17 @@ pub(crate) fn describe(master: &Master, context: Context<'_>, path: &str) -> Ove
         drills: drills(master, context, is_shown),
         unrestorable: waiting(master, context, path),
         unprotected: unprotected_mounts(context, path),
+        exposure: exposure_under(master, context, path),
     }
+}
+
+fn exposure_under(master: &Master, context: Context<'_>, path: &str) -> Option<String> {
+    let all = exposed(context.state, &volume_units(master, context.state, context.view.cluster));
+    let shown = all.into_iter().filter(|(owner, _)| {
+        is_any_under([owner.as_str().into()].iter(), path)
+            && may_view_path(context.permissions, owner)
+    });
+    exposure::describe(shown.map(|(_, gap)| gap))
 }
 
 /// Describes the services under `path` that no restore can start.
@@ -240,10 +255,6 @@ fn unprotected_mounts(context: Context<'_>, path: &str) -> Vec<api::Unprotected>
     let shown =
         all.filter(|it| it.is_under(path) && may_view_path(context.permissions, &it.owner()));
     shown
-        .map(|it| api::Unprotected {
-            workload: it.owner(),
-            reason: it.cause.describe(),
-            path: it.path,
-        })
+        .map(|it| api::Unprotected { workload: it.owner(), reason: it.describe(), path: it.path })
         .collect()
 }

@@ -91,10 +91,12 @@ fn store_journal(master: &Master, repository: &Repository, watch: Watch<'_>) -> 
     let journal = repository.backup_stream(JOURNAL, watch, |writer| {
         source.take().map_or_else(open, Ok)?.write_to(BufWriter::with_capacity(1 << 20, writer))
     })?;
-    Ok(Done::Journal { keys: snapshot_of(keys), journal: snapshot_of(journal) })
+    let is_on_own_disk = repository.shares_disk_with(&master.config.work_dir);
+    let journal = Snapshot { is_on_own_disk, ..snapshot_of(journal) };
+    Ok(Done::Journal { keys: snapshot_of(keys), journal })
 }
 
 pub(super) fn snapshot_of(stored: restic::Snapshot) -> Snapshot {
-    let restic::Snapshot { id, bytes, delay_ms, allocated_bytes, .. } = stored;
-    Snapshot { id: id.into(), bytes, delay_ms, allocated_bytes }
+    let restic::Snapshot { id, bytes, delay_ms, allocated_bytes, is_on_own_disk, .. } = stored;
+    Snapshot { id: id.into(), bytes, delay_ms, allocated_bytes, is_on_own_disk }
 }

@@ -61,6 +61,10 @@ pub(super) fn repositories(master: &Master, policy: &Policy) -> Result<Repositor
     Ok(Repositories::at(&policy.repository, &secrets(master, policy)?))
 }
 
+pub(crate) fn recovery_key(master: &Master, policy: &Policy) -> Result<String, String> {
+    Ok(secrets(master, policy)?.key)
+}
+
 /// Opens the repository of the volumes for reading.
 pub(crate) fn volumes(master: &Master, policy: &Policy) -> Result<Repository, String> {
     Ok(Repository { is_read_only: true, ..repositories(master, policy)?.volumes })

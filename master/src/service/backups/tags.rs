@@ -70,6 +70,7 @@ fn read(listed: &Listed, key: &str) -> Option<Backup> {
         bytes: listed.number(BYTES)?,
         delay_ms: listed.number(DELAY_MS).unwrap_or(0).min(DELAY_MAX_MS),
         allocated_bytes: listed.number(ALLOCATED_BYTES),
+        ..Snapshot::default()
     });
     backup.details.original = listed.original.as_deref().map(Into::into);
     Some(backup)
@@ -128,7 +129,7 @@ mod tests {
         tags.extend([tag(BYTES, 7), tag(DELAY_MS, 2), "own".into()]);
         let listed = Listed { id: "ab".into(), tags, ..Listed::default() };
         let first = |volumes: &[Listed], key| listing(&[], volumes, key).snapshots.remove(0).backup;
-        let snapshot = Snapshot { id: "ab".into(), bytes: 7, delay_ms: 2, allocated_bytes: None };
+        let snapshot = Snapshot { id: "ab".into(), bytes: 7, delay_ms: 2, ..Snapshot::default() };
         assert_eq!(first(std::slice::from_ref(&listed), "key"), Some(description.backup(snapshot)));
         let mut changed = listed.clone();
         changed.tags.insert(0, tag(ORDERED_MS, 9));

@@ -56,10 +56,12 @@ impl States<'_> {
             .any(|id| self.scheduler.service(&id).is_some())
     }
 
-    fn boundary(self, workload: &Workload, is_private: bool) -> Option<Boundary> {
-        let isolated =
-            self.scheduler.platform.is_isolated(workload.group()).then_some(Boundary::Isolated);
-        isolated.or(is_private.then_some(Boundary::Private))
+    /// Sets the limits of a workload that its network settings lack.
+    fn confine(self, workload: &mut Workload, is_private: bool) {
+        let platform = &self.scheduler.platform;
+        let isolated = platform.is_isolated(workload.group()).then_some(Boundary::Isolated);
+        workload.boundary = isolated.or(is_private.then_some(Boundary::Private));
+        workload.is_internal |= platform.backups.is_rehearsal();
     }
 
     /// Adds the aliases and published ports that old instances still need, unless another service has taken them.
@@ -100,7 +102,7 @@ impl States<'_> {
                 && service.instances.values().any(|it| it.accepts_traffic()),
             ..workload(id.to_owned(), settings_of(service)?)
         };
-        workload.boundary = self.boundary(&workload, service.current.spec.is_private());
+        self.confine(&mut workload, service.current.spec.is_private());
         if service.is_removed {
             // Another service may take them at once. Until then, its stopping dependants need its names.
             let group = workload.group().to_owned();
@@ -156,7 +158,7 @@ impl States<'_> {
         let settings = current.or_else(|| job.started().find_map(|it| network(it)))?;
         let mut workload =
             Workload { namespace: namespace.map(ToString::to_string), ..workload(path, settings) };
-        workload.boundary = self.boundary(&workload, job.spec.task.is_private());
+        self.confine(&mut workload, job.spec.task.is_private());
         let mut is_incomplete = false;
         let runs = job.started().filter(|it| network(it).is_some());
         for (run, attempt) in runs.flat_map(|run| run.running.values().map(move |it| (run, it))) {

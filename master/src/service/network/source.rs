@@ -65,6 +65,7 @@ impl NetworkSource {
         let has_lost_host = changed(&old.network.hosts, &new.network.hosts)
             .any(|it| !new.network.hosts.contains_key(&it));
         let has_other_isolation = old.namespaces.isolated() != new.namespaces.isolated()
+            || old.backups.is_rehearsal() != new.backups.is_rehearsal()
             || !Arc::ptr_eq(&old.projects.projects, &new.projects.projects)
                 && !old.projects.isolated().eq(new.projects.isolated());
         if has_lost_host

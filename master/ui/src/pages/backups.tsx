@@ -32,9 +32,10 @@ function Names({ names }: { names: string[] }): VNode {
 }
 
 function State({ subject }: { subject: BackupSubject }): VNode {
-  const { isExcluded, isOverdue, failure, progress, lastMs } = subject;
+  const { isExcluded, isOverdue, isOnOwnDisk, failure, progress, lastMs } = subject;
   if (isExcluded) return <span class="badge">Opted out</span>;
-  const [label, tone] = failure ? ["Failed", "bad"] : isOverdue ? ["Overdue", "bad"] : lastMs ? ["Current", "good"] : ["No backup yet", "warn"];
+  const saved = isOnOwnDisk ? ["On its own disk", "warn"] : lastMs ? ["Current", "good"] : ["No backup yet", "warn"];
+  const [label, tone] = failure ? ["Failed", "bad"] : isOverdue ? ["Overdue", "bad"] : saved;
   return (
     <>
       <span class={`badge ${tone}`}>{label}</span> {sentence(progress ?? failure ?? "")}

@@ -26,7 +26,7 @@ variants!(orders::Order => VolumeOrder in volume_order {
 fields!(orders::Volume => Volume { role, id, host_path });
 fields!(orders::Source => Source { address, hostname, uses_tls, ticket });
 fields!(restic::Repository => Repository { url, password, environment, is_read_only, tags } local cache);
-fields!(restic::Snapshot => Snapshot { id, bytes, delay_ms, allocated_bytes, original });
+fields!(restic::Snapshot => Snapshot { id, bytes, delay_ms, allocated_bytes, is_on_own_disk, original });
 
 impl Convert<String> for Json {
     fn write(self) -> String {

@@ -279,6 +279,7 @@ impl Generator {
             bytes: self.long(),
             delay_ms: self.long(),
             allocated_bytes: None,
+            is_on_own_disk: false,
             original: None,
         }
     }

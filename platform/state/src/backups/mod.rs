@@ -139,6 +139,9 @@ pub struct Details {
     /// The first id of its snapshot, if that is a copy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub original: Option<Arc<str>>,
+    /// Whether the repository was on a disk that also has its data. The journal has it from feature level 8 on.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_on_own_disk: bool,
 }
 
 /// What a backup has.
@@ -330,6 +333,16 @@ impl State {
     pub fn latest_times(&self) -> BTreeMap<Cow<'_, str>, Time> {
         let all = self.catalog.values();
         all.flat_map(|backup| backup.volumes().iter().map(|it| (it.key(), backup.at))).collect()
+    }
+
+    /// Returns a test of whether a volume's latest backup is on its own disk. Until it has one, that of the journal decides.
+    pub fn disk_sharing(&self) -> impl Fn(&Volume) -> bool {
+        let all = self.catalog.values().flat_map(|backup| {
+            backup.volumes().iter().map(|it| (it.key(), backup.details.is_on_own_disk))
+        });
+        let latest: BTreeMap<Cow<'_, str>, bool> = all.collect();
+        let of_journal = self.journal().is_some_and(|journal| journal.details.is_on_own_disk);
+        move |volume: &Volume| latest.get(&*volume.key()).copied().unwrap_or(of_journal)
     }
 
     /// Rejects a member's request for a backup of a path, if its namespace has requested too many within a day.

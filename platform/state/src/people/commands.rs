@@ -66,6 +66,8 @@ named! {
         RevokeTokens { ids: Vec<TokenId> },
         /// Configures or removes single sign-on. The sessions end unless the new settings admit them too.
         ConfigureSso { sso: Option<Arc<Sso>> },
+        /// Accepts only administrators until the restore of the cluster is confirmed.
+        SuspendAccess {},
     }
 }
 
@@ -136,6 +138,9 @@ pub(crate) fn decide(
             Ok(revoke(state, now, ids.iter().cloned().collect()).into_iter().collect())
         }
         Command::ConfigureSso { sso } => configure(state, now, sso.as_ref()),
+        Command::SuspendAccess {} => {
+            Ok(Vec::from_iter((!state.is_suspended).then_some(Event::AccessSuspended {})))
+        }
     }
 }
 

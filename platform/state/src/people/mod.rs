@@ -35,6 +35,9 @@ pub struct State {
     /// By the normalized principal.
     #[serde(skip_serializing_if = "OrdMap::is_empty")]
     subjects: subjects::Subjects,
+    /// Whether the whole cluster was restored, and no administrator has confirmed the access in its backup yet.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_suspended: bool,
 }
 
 named! {
@@ -55,6 +58,10 @@ named! {
         SubjectBound { binding: Arc<Binding> },
         /// A principal, or with `None` every principal, is free for another account.
         SubjectForgotten { principal: Option<Principal> },
+        /// The restored cluster accepts only administrators. It needs feature level 8.
+        AccessSuspended {},
+        /// An administrator has confirmed the restore.
+        AccessResumed {},
     }
 }
 
@@ -145,6 +152,8 @@ impl State {
                 self.subjects.remove(&*normalized(principal));
             }
             Event::SubjectForgotten { principal: None } => self.subjects.clear(),
+            Event::AccessSuspended {} => self.is_suspended = true,
+            Event::AccessResumed {} => self.is_suspended = false,
         }
     }
 }
@@ -171,6 +180,7 @@ impl Event {
             Self::SubjectForgotten { principal } => {
                 principal.iter().map(|it| ("of", it.to_string())).collect()
             }
+            Self::AccessSuspended {} | Self::AccessResumed {} => Vec::new(),
             Self::SsoConfigured { sso } => {
                 vec![("issuer", sso.as_ref().map_or("none", |it| &it.issuer).to_owned())]
             }

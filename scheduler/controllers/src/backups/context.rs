@@ -5,6 +5,7 @@ use std::sync::Arc;
 use platform_state::backups::{Backup, Command, Content, Details, Failure, State};
 use scheduler_core::services;
 use statemachine::agent::Agent;
+use statemachine::cluster::FeatureLevel;
 use statemachine::{AgentId, Time};
 
 use super::orders::{
@@ -107,7 +108,15 @@ impl<'r, 'a> Context<'r, 'a> {
     /// Commits results together, unless another repository is configured first.
     pub(super) fn record(&mut self, results: impl IntoIterator<Item = Command>) {
         let check = self.repository().map(|repository| Command::CheckRepository { repository });
-        let all = check.into_iter().chain(results);
+        let level = self.round.view.cluster.cluster.feature_level;
+        let all = check.into_iter().chain(results).map(|mut command| {
+            if let Command::RecordBackup { backup } = &mut command
+                && level < FeatureLevel::SAFE_DEFAULTS
+            {
+                Arc::make_mut(backup).details.is_on_own_disk = false;
+            }
+            command
+        });
         self.round.commit_together(all.map(|command| services::Command::Platform(command.into())));
     }
 
@@ -138,7 +147,7 @@ pub(super) fn success(at: Time, snapshot: Snapshot, content: Content) -> Command
         snapshot: snapshot.id,
         bytes: snapshot.bytes,
         content,
-        details: Details::default(),
+        details: Details { is_on_own_disk: snapshot.is_on_own_disk, ..Details::default() },
     };
     Command::RecordBackup { backup: Arc::new(backup) }
 }

@@ -51,14 +51,20 @@ impl Description {
 
     /// Returns the backup that its snapshot holds.
     pub fn backup(&self, snapshot: Snapshot) -> Backup {
-        let Snapshot { id, bytes, delay_ms, allocated_bytes } = snapshot;
+        let Snapshot { id, bytes, delay_ms, allocated_bytes, is_on_own_disk } = snapshot;
         let (is_scheduled, release) = (self.is_scheduled, self.release);
         Backup {
             at: self.at.after_ms(delay_ms),
             snapshot: id,
             bytes,
             content: Content::Volumes(self.volumes.clone()),
-            details: Details { is_scheduled, allocated_bytes, release, original: None },
+            details: Details {
+                is_scheduled,
+                allocated_bytes,
+                release,
+                original: None,
+                is_on_own_disk,
+            },
         }
     }
 

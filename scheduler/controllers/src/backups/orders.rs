@@ -32,6 +32,8 @@ pub struct Snapshot {
     pub delay_ms: u64,
     /// For volumes, the disk space that they occupy, unless their agent is too old to store a [`Description`].
     pub allocated_bytes: Option<u64>,
+    /// Whether the repository is on a disk that also has the saved data.
+    pub is_on_own_disk: bool,
 }
 
 /// What a snapshot of volumes carries in its tags.

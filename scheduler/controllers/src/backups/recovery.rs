@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use platform_state::backups::{Command, Comparison, Listing, Policy};
-use platform_state::nodes;
+use platform_state::{nodes, people};
 use scheduler_core::services;
 use scheduler_core::volumes::recovery::plan_recovery;
 use statemachine::Time;
+use statemachine::cluster::FeatureLevel;
 
 use super::description::without_unknown_releases;
 use super::orders::{Done, Order, Outcome};
@@ -55,7 +56,11 @@ impl Recovery {
                     .into_iter()
                     .map(Into::into);
                 let removal = nodes::Command::RemoveOtherNodes { key: node_key }.into();
-                round.commit_together(restores.chain([removal]).map(services::Command::Platform));
+                let suspension = (round.view.cluster.cluster.feature_level
+                    >= FeatureLevel::SAFE_DEFAULTS)
+                    .then(|| people::Command::SuspendAccess {}.into());
+                let commands = restores.chain([removal]).chain(suspension);
+                round.commit_together(commands.map(services::Command::Platform));
                 round.wake_in(0);
                 Self::Finish
             }

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use platform_state::backups::{self, CLUSTER, DELETION, Failure, REPOSITORY};
 use platform_state::conditions::{Code, Problem};
 use platform_state::namespaces::prefix_of;
-use scheduler_core::volumes::units::{Part, Purpose, units};
-use scheduler_core::volumes::unprotected::unprotected;
+use scheduler_core::volumes::exposure::{Gap, describe, exposed};
+use scheduler_core::volumes::units::{Part, units};
 use scheduler_core::{State, View};
 use statemachine::Time;
 
@@ -68,20 +68,18 @@ pub(super) fn check(state: &State, view: View<'_>, findings: &mut Findings) {
         .iter()
         .flat_map(|unit| unit.parts.iter().filter(|it| !it.is_marker() && !unit.is_excluded(it)))
         .collect();
-    match &state.platform.backups.policy {
-        Some(policy) if policy.is_rehearsal => {}
-        Some(policy) if !policy.is_paused => {
-            overdue(state, view, &parts, findings);
-            failed_drills(state, &parts, findings);
-            let mounts = unprotected(state).into_iter().filter(|it| it.is_at_risk);
-            unsaved(mounts.map(|it| it.owner()), "`mesolith backup status`", findings);
-        }
-        _ => {
-            let anchors = units.iter().flat_map(|it| &it.parts);
-            let all = parts.into_iter().chain(anchors.filter(|it| it.purpose == Purpose::Anchor));
-            let owners = all.flat_map(|it| it.resources.iter().map(|_| it.owner.to_string()));
-            unsaved(owners, "`mesolith backup enable --help`", findings);
-        }
+    let policy = state.platform.backups.policy.as_ref();
+    if policy.is_some_and(|policy| !policy.is_paused && !policy.is_rehearsal) {
+        overdue(state, view, &parts, findings);
+        failed_drills(state, &parts, findings);
+    }
+    let mut groups = BTreeMap::<String, Vec<Gap>>::new();
+    for (owner, gap) in exposed(state, &units) {
+        groups.entry(prefix_of(&owner).into()).or_default().push(gap);
+    }
+    for (group, gaps) in groups {
+        let cause = describe(gaps).unwrap_or_default();
+        findings.add(Code::BACKUPS_OFF.of(&format!("/{group}"), &cause).owned_by(&group));
     }
 }
 
@@ -95,18 +93,6 @@ fn failed_drills(state: &State, parts: &[&Part], findings: &mut Findings) {
         let Some(cause) = &drill.failure else { continue };
         let cause = format!("{} cannot extract its backup: {cause}", drill.host);
         findings.add(Code::DRILL_FAILED.of(&volume.describe(), &cause).owned_by(&volume.owner));
-    }
-}
-
-/// Reports the groups with volumes that get no backups, given the owner of each.
-fn unsaved(owners: impl Iterator<Item = String>, help: &str, findings: &mut Findings) {
-    let mut counts = BTreeMap::<String, usize>::new();
-    for owner in owners {
-        *counts.entry(prefix_of(&owner).into()).or_default() += 1;
-    }
-    for (group, count) in counts {
-        let cause = format!("{count} volume(s) get no backups; see {help}");
-        findings.add(Code::BACKUPS_OFF.of(&format!("/{group}"), &cause).owned_by(&group));
     }
 }
 

@@ -44,6 +44,7 @@ mod relocation;
 mod replicas;
 mod reservations;
 mod responses;
+mod restored_access;
 mod review;
 mod search;
 mod sharing;
@@ -209,6 +210,7 @@ impl Scheduler {
             step.adopt(adoption.framework, &decision.events)?;
         } else if matches!(command, Command::ConfirmRestore) {
             step.confirm_restore();
+            step.resume_access();
         } else {
             decision.events.iter().for_each(|event| step.record(event));
         }

@@ -56,6 +56,7 @@ impl Step<'_> {
     fn note_restore(&mut self, at: Time) {
         if self.scheduler.state.restored_at < Some(at) {
             self.record(&Event::RestoreDetected { at });
+            self.revoke_join_tokens();
             if !crate::planted("RestoreNeedsNoConfirmation") {
                 self.record(&Event::RestoreConfirmationRequired {});
             }

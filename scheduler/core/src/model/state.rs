@@ -189,6 +189,11 @@ impl State {
             && self.restored_at.is_none()
     }
 
+    /// Returns whether only administrators have access, because a restore may have brought back what was revoked.
+    pub fn is_access_suspended(&self) -> bool {
+        self.is_restore_unconfirmed || self.platform.people.is_suspended
+    }
+
     /// Returns whether an instance's reservation is in use, retained, or about to be released.
     pub fn is_known_reservation(&self, instance: Uuid) -> bool {
         self.stateful.contains_key(&instance)

@@ -109,7 +109,7 @@ impl Driver for Backup {
         let unsaved = unprotected(state).into_iter().filter(|mount| mount.is_under(&self.path));
         let mut effects: Vec<Effect> = unsaved
             .map(|mount| Effect::Unsaved {
-                cause: mount.cause.describe().into(),
+                cause: mount.describe().into(),
                 workload: mount.workload,
                 path: mount.path.into(),
                 is_at_risk: mount.is_at_risk,

@@ -12,6 +12,7 @@ use crate::model::releases::{Request, Snapshot};
 use crate::model::{Path, State};
 use crate::volumes::transfers::plan_restore;
 use crate::volumes::units::{Part, units};
+use crate::volumes::unprotected::unprotected;
 
 /// Returns why a release could not take or restore its snapshot now.
 pub(super) fn check(
@@ -64,6 +65,11 @@ fn volumes(state: &State, view: View<'_>, project: &Path) -> Result<Vec<Volume>,
 
 /// Returns the events that request the backups. A project without volumes needs none.
 pub(super) fn order(state: &State, view: View<'_>, project: &Path) -> Result<Vec<Event>, String> {
+    let mut omitted = unprotected(state).into_iter().filter(|mount| mount.is_at_risk);
+    if let Some(mount) = omitted.find(|mount| is_own(state, project, &mount.owner())) {
+        let (owner, path) = (mount.owner(), &mount.path);
+        return Err(failure(format!("{owner}: {path} is not saved: {}", mount.describe())));
+    }
     if volumes(state, view, project)?.is_empty() {
         return Ok(Vec::new());
     }

@@ -56,7 +56,7 @@ pub enum DataHold {
     Transfer,
     /// The restore of the whole cluster has lost files of its former hosts that no backup includes.
     Unsaved,
-    /// This cluster is a rehearsal, and the original may use the storage that it writes to.
+    /// This cluster is a rehearsal, and its network or its storage could reach the original.
     Rehearsal,
 }
 
@@ -112,8 +112,8 @@ impl DataHold {
                 "its volumes are being moved or restored; see `mesolith backup status`".into()
             }
             Self::Unsaved => unsaved_data_hold("SERVICE"),
-            Self::Rehearsal => "this cluster is a rehearsal, and the service writes to a host path or an external \
-                 volume that the original may use; deploy it with other storage, or start it as it is with \
+            Self::Rehearsal => "this cluster is a rehearsal, and the service is not on the cluster network, or writes \
+                 to a host path or an external volume that the original may use; deploy it otherwise, or start it as it is with \
                  `mesolith service restart SERVICE`".into(),
             Self::Taken => "another service uses its exclusive external volume".into(),
             Self::Writer { instance: Some(id), agent } => format!(

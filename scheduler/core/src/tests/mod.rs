@@ -39,6 +39,7 @@ mod restore_confirmation;
 mod retries;
 mod rounds;
 mod runs;
+mod saved;
 mod score;
 mod sharing;
 mod stateful;

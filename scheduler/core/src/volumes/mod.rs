@@ -6,6 +6,7 @@
 mod adopt;
 pub(crate) mod anonymous;
 pub mod driver;
+pub mod exposure;
 mod external;
 pub mod failover;
 mod former;

@@ -1,15 +1,27 @@
-//! Keeps the workloads of a trial restore from writing to storage that the original cluster may be using.
+//! Keeps the workloads of a trial restore from acting on the world that the original cluster serves.
+//!
+//! The cluster network treats all of them as internal. This module holds back those that the network cannot confine.
 
 use statemachine::Time;
 
 use crate::model::State;
-use crate::template::{Backing, Medium, Template};
+use crate::template::{Backing, Medium, Network, Template};
 
 /// Returns whether a rehearsal must not start a template that was defined at a time. A later definition is the operator's choice.
 pub(crate) fn is_withheld(state: &State, template: &Template, defined_at: Time) -> bool {
     state.platform.backups.is_rehearsal()
         && state.restored_at.is_none_or(|at| defined_at < at)
-        && (template.written_host_paths().next().is_some() || writes_remote_volume(template))
+        && (!is_confined(&template.network)
+            || template.written_host_paths().next().is_some()
+            || writes_remote_volume(template))
+}
+
+fn is_confined(network: &Network) -> bool {
+    match network {
+        Network::Cluster(_) => true,
+        Network::Named(networks) => networks.iter().all(|it| it.name == "none"),
+        Network::Host | Network::Bridge { .. } => false,
+    }
 }
 
 /// Any path of a host can be a network filesystem, and so can a volume of a driver, or a local one with a device.

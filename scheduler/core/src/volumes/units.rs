@@ -16,6 +16,8 @@ use crate::template::VolumeKind;
 
 /// The label that keeps a service's volumes out of backups, with the value `off`.
 pub const LABEL: &str = "mesolith.backup";
+/// The label with the comma-separated container paths of the mounts that need no backup.
+const SKIP_LABEL: &str = "mesolith.backup.skip";
 /// The label with a shell command that runs in a service's containers before each backup.
 const DUMP_LABEL: &str = "mesolith.backup.dump";
 
@@ -103,8 +105,15 @@ fn label<'a>(spec: &'a Spec, key: &str) -> Option<&'a str> {
 }
 
 /// Returns whether a definition keeps its data out of backups.
-pub(super) fn has_opted_out(spec: &Spec) -> bool {
+fn has_opted_out(spec: &Spec) -> bool {
     label(spec, LABEL) == Some("off")
+}
+
+/// Returns whether a definition accepts that backups leave out its mount at a path.
+pub(super) fn accepts_unsaved(spec: &Spec, path: &str) -> bool {
+    let mut skipped = label(spec, SKIP_LABEL).into_iter().flat_map(|paths| paths.split(','));
+    has_opted_out(spec)
+        || skipped.any(|it| it.trim().trim_end_matches('/') == path.trim_end_matches('/'))
 }
 
 impl Unit {

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use platform_state::backups::is_any_under;
 
 use super::transfers::is_connected;
-use super::units::{Part, Purpose, Unit, has_opted_out};
-use crate::model::{Path, Service, Spec, State, Workload};
+use super::units::{Part, Purpose, Unit, accepts_unsaved};
+use crate::model::{Path, Service, Spec, State, Trigger, Workload};
 use crate::template::{Backing, Medium, MountSource, VolumeKind};
 
 /// Why no backup has the files of a mount.
@@ -31,13 +31,12 @@ pub struct Unprotected {
     /// The path in the container.
     pub path: String,
     pub cause: Cause,
-    /// Whether the definition has not said that its files need no backup, and only a host has them.
+    /// Whether its files outlive the container, and the definition has not said that they need no backup.
     pub is_at_risk: bool,
 }
 
 impl Cause {
-    /// Describes it, with the remedy if there is one.
-    pub fn describe(&self) -> String {
+    fn describe(&self) -> String {
         match self {
             Self::HostPath(path) => format!(
                 "{path} is a host path; use a named volume, or give its mount `x-mesolith: {{backup: true}}`"
@@ -52,12 +51,26 @@ impl Cause {
         }
     }
 
+    fn outlives_container(&self) -> bool {
+        self.is_on_host() || matches!(self, Self::External(_))
+    }
+
     fn is_on_host(&self) -> bool {
         matches!(self, Self::HostPath(_) | Self::AgentVolume(_))
     }
 }
 
 impl Unprotected {
+    /// Describes its cause, with the remedies.
+    pub fn describe(&self) -> String {
+        let cause = self.cause.describe();
+        if self.is_at_risk {
+            format!("{cause}; to accept that, set the label `mesolith.backup.skip: {}`", self.path)
+        } else {
+            cause
+        }
+    }
+
     /// Returns the id of its service, or the name of its job in that form.
     pub fn owner(&self) -> String {
         match &self.workload {
@@ -107,16 +120,17 @@ fn mounts(spec: &Spec) -> Vec<(String, Cause)> {
 /// Lists the mounts of all services and jobs that backups leave out. Volumes that have opted out are [excluded](Unit::is_excluded).
 pub fn unprotected(state: &State) -> Vec<Unprotected> {
     let services = state.services.values().filter(|it| !it.is_removed);
-    let services = services.map(|it| (Workload::Service(it.id.clone()), &*it.current.spec));
+    let services = services.map(|it| (Workload::Service(it.id.clone()), &*it.current.spec, true));
     let jobs = state.jobs.values().filter(|it| !it.is_removed);
-    let jobs = jobs.map(|it| (Workload::Job(it.name.clone()), &*it.spec.task));
+    // The definition of a single run stays after it has ended, and must not fail all later backups.
+    let jobs = jobs.map(|it| {
+        (Workload::Job(it.name.clone()), &*it.spec.task, it.spec.trigger != Trigger::Manual)
+    });
     let mut found = Vec::new();
-    for (workload, spec) in services.chain(jobs) {
-        // A job's host path is usually a shared directory for its results.
-        let is_wanted = matches!(workload, Workload::Service(_)) && !has_opted_out(spec);
+    for (workload, spec, is_lasting) in services.chain(jobs) {
         found.extend(mounts(spec).into_iter().map(|(path, cause)| Unprotected {
             workload: workload.clone(),
-            is_at_risk: is_wanted && cause.is_on_host(),
+            is_at_risk: is_lasting && cause.outlives_container() && !accepts_unsaved(spec, &path),
             path,
             cause,
         }));

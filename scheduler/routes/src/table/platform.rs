@@ -119,6 +119,10 @@ routes! {
     ENABLE_BACKUPS = PUT "api/backups/settings", backups::Settings => (), Administrator, SMALL, Safe;
     /// Take no further backups
     DISABLE_BACKUPS = DELETE "api/backups/settings", () => (), Administrator, SMALL, Safe;
+    /// Show the recovery key. The audit log records that
+    RECOVERY_KEY = GET "api/backups/key", () => backups::RecoveryKey, Administrator, SMALL, Safe;
+    /// List the access that the confirmation of a restore of the masters would accept
+    RESTORED_ACCESS = GET "api/backups/restored-access", () => backups::RestoredAccess, Administrator, SMALL, Safe;
     /// Back up volumes or the whole cluster now
     REQUEST_BACKUP = POST "api/backups/requests", backups::Selection => backups::Started, Member, SMALL, Repeated;
     /// Cancel the running and waiting backups of volumes

@@ -1,5 +1,6 @@
 //! The commands for backups to a repository, for restores of volumes, and for their moves.
 
+mod confirm;
 mod copies;
 mod drills;
 pub(super) mod extract;
@@ -21,7 +22,7 @@ use routes::types::StartBackup;
 use self::secrets::KeyFlag;
 use super::{Masters, operation};
 use crate::client::Leader;
-use crate::say::say;
+use crate::say::{chain, say};
 use crate::table;
 use crate::times::parse_duration;
 
@@ -30,6 +31,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 #[derive(Debug, Subcommand)]
 pub(super) enum Verb {
     Enable(Enable),
+    /// Print the recovery key again
+    Key(Masters),
     /// Take no further backups. Those that exist can still be restored
     Disable(Masters),
     /// Back up the cluster and all volumes, or the volumes of a service or project, and wait for the result
@@ -78,11 +81,7 @@ pub(super) enum Verb {
     },
     /// Extract the newest backup of each volume on trial, and discard the result. The cluster does that for one backup a day
     Drill(Scope),
-    /// Allow new volumes after `backup restore` or `quorum recover`. Start all hosts first
-    ///
-    /// Restored masters cannot know the hosts that joined after their backup, so they create no empty volume until this
-    /// command. Afterwards, an instance whose data is on such a host starts empty if that host is still absent.
-    ConfirmRestore(Masters),
+    ConfirmRestore(confirm::Confirm),
     /// Cancel a move, a restore or a running backup. Its volumes stay as they are
     Cancel {
         /// The number of a move or a restore, from `backup status`, or the service, project or namespace of a backup
@@ -93,7 +92,7 @@ pub(super) enum Verb {
     },
 }
 
-/// Back up the cluster and all volumes on a schedule, with restic. The first run prints the recovery key
+/// Back up the cluster and all volumes on a schedule, with restic. It prints the recovery key, unless you pass that
 ///
 /// The storage's credentials come from restic's environment variables, such as `AWS_ACCESS_KEY_ID`, and are stored encrypted.
 #[derive(Debug, Args)]
@@ -153,15 +152,11 @@ impl Verb {
                 say("backups are off");
                 Ok(())
             }
-            Self::ConfirmRestore(masters) => {
-                masters
-                    .leader()
-                    .call(routes::CONFIRM_RESTORE)
-                    .await
-                    .context("cannot confirm the restore")?;
-                say("no restore awaits confirmation now, so new volumes can be created");
-                Ok(())
+            Self::Key(masters) => {
+                let stored = masters.leader().call(routes::RECOVERY_KEY).await;
+                print_key(Some(&stored.context("cannot read the recovery key")?.key), json)
             }
+            Self::ConfirmRestore(it) => it.run(json).await.context("cannot confirm the restore"),
             Self::Now { scope, dry_run } => scope.back_up(dry_run).await.context("cannot back up"),
             Self::Status(it) => {
                 report::print(&it.status().await.context("cannot read the backups")?, json)
@@ -212,6 +207,22 @@ pub async fn read(leader: &Leader, path: Option<&str>) -> anyhow::Result<Overvie
     leader.call(path.into_iter().fold(routes::BACKUPS, |route, it| route.query("path", &it))).await
 }
 
+/// Warns if data under a path has no backup on another disk. Not every client that deploys may read the backups.
+pub(super) async fn warn_of_exposure(leader: &Leader, path: &str) {
+    if let Some(exposure) = read(leader, Some(path)).await.ok().and_then(|it| it.exposure) {
+        say(&format!("warning: {exposure}"));
+    }
+}
+
+fn print_key(key: Option<&str>, json: bool) -> anyhow::Result<()> {
+    match (json, key) {
+        (true, _) => table::print_object(&serde_json::json!({"recovery_key": key}))?,
+        (false, Some(key)) => writeln!(io::stdout(), "{key}")?,
+        (false, None) => {}
+    }
+    Ok(())
+}
+
 impl Scope {
     async fn back_up(self, is_dry_run: bool) -> anyhow::Result<()> {
         let leader = self.masters.leader();
@@ -248,6 +259,16 @@ impl Enable {
         let Overview { repository: before, backups, .. } = read(&leader, None).await?;
         Box::pin(unkept::warn(&leader, None)).await?;
         let generated = (given.is_none() && before.is_none()).then(secrets::generate);
+        // The shell may have emptied the user's copy for this command's output, so it is printed even if the rest fails.
+        let is_repeated = given.is_none() && before.is_some();
+        if is_repeated {
+            match leader.call(routes::RECOVERY_KEY).await {
+                Ok(stored) => print_key(Some(&stored.key), json)?,
+                Err(error) => {
+                    say(&format!("warning: cannot print the recovery key: {}", chain(&error)));
+                }
+            }
+        }
         let milliseconds = |it: Duration| u64::try_from(it.as_millis()).unwrap_or(u64::MAX);
         let settings = Settings {
             environment: secrets::environment(&self.repository),
@@ -273,13 +294,11 @@ impl Enable {
         result?;
         if generated.is_some() {
             say(
-                "this is the recovery key. Store it outside the cluster: it is not shown again, and no backup opens without it",
+                "this is the recovery key. Store it outside the cluster: no backup opens without it",
             );
         }
-        match (json, &generated) {
-            (true, _) => table::print_object(&serde_json::json!({"recovery_key": generated}))?,
-            (false, Some(key)) => writeln!(io::stdout(), "{key}")?,
-            (false, None) => {}
+        if !is_repeated {
+            print_key(generated.as_deref(), json)?;
         }
         if let Some(before) = before.filter(|it| it != settings.repository.trim_end_matches('/')) {
             let listed = read(&leader, None).await?.backups;

@@ -25,6 +25,7 @@ fn state(subject: &Subject) -> String {
         (Some(progress), _) => progress.clone(),
         (None, Some(cause)) => format!("failed: {cause}"),
         (None, None) if subject.is_overdue => "overdue".into(),
+        (None, None) if subject.is_on_own_disk => "on its own disk".into(),
         (None, None) => if subject.last_ms.is_some() { "current" } else { "no backup yet" }.into(),
     }
 }

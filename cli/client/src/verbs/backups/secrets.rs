@@ -29,8 +29,15 @@ impl KeyFlag {
             .map(read)
             .transpose()?
             .or_else(|| std::env::var(KEY_VARIABLE).ok());
-        Ok(key.map(|it| it.trim_start_matches('\u{feff}').trim().to_owned()))
+        Ok(key.as_deref().map(key_in))
     }
+}
+
+/// Returns the key in a file. Each `backup enable >> FILE` adds the same line again.
+fn key_in(text: &str) -> String {
+    let text = text.trim_start_matches('\u{feff}').trim();
+    let first = text.lines().next().filter(|first| text.lines().all(|line| line == *first));
+    first.unwrap_or(text).to_owned()
 }
 
 /// Returns a key with 160 random bits.
@@ -53,4 +60,17 @@ fn with_prefix(prefix: &str, location: &str) -> BTreeMap<String, String> {
         .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
     let own = all.filter_map(|(name, value)| Some((name.strip_prefix(prefix)?.to_owned(), value)));
     own.filter(|(name, _)| is_credential(location, name)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_repeated_key_counts_once() {
+        for (text, key) in [("a\n", "a"), ("\u{feff}a\r\na\r\n", "a"), ("a\nb\n", "a\nb"), ("", "")]
+        {
+            assert_eq!(key_in(text), key);
+        }
+    }
 }

@@ -20,7 +20,7 @@ use super::waits::{await_removal, wait_until_healthy, warn_of_missing_instances}
 use super::{checkout, homes, releases};
 use crate::client::Leader;
 use crate::say::say;
-use crate::verbs::backups::unkept;
+use crate::verbs::backups::{unkept, warn_of_exposure};
 use crate::verbs::ingress::report::announce;
 use crate::verbs::service::{WaitFlags, ensure_allowed};
 
@@ -246,6 +246,7 @@ impl Up {
         for it in services.iter().filter(|it| !it.template().routes.is_empty()) {
             announce(leader, &it.id).await;
         }
+        Box::pin(warn_of_exposure(leader, &deployed.names.group())).await;
         if is_stale && !self.allow_skipped_edits {
             bail!(
                 "the services run, but without some local edits; --allow-skipped-edits accepts that"

@@ -1,11 +1,14 @@
 //! `mesolith backup`: scheduled backups, and copies of the journal.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 
+use crate::client::Address;
+use crate::exit;
 use crate::host::{FirstMaster, HostCommand, KeyFlags, RunOnHost};
+use crate::say::say;
 use crate::verbs::{Masters, block_on};
 
 const EXAMPLES: &str = "\
@@ -52,14 +55,29 @@ enum Verb {
         masters: Masters,
     },
     /// Create the work directory of a new one-master quorum from a backup; stop all old masters first
+    ///
+    /// This restores only the masters. `service restore` and `compose restore` bring back the data of volumes.
     Restore {
         /// A backup, or a copy of a master's work directory; it is not modified
         backup: PathBuf,
         #[command(flatten)]
         keys: KeyFlags,
-        #[command(flatten)]
-        target: FirstMaster,
+        /// Work directory of the new quorum's first master; required
+        #[arg(long, value_name = "DIR")]
+        work_dir: Option<PathBuf>,
+        /// Address at which the other masters will reach that master; required
+        #[arg(long, value_name = "HOST:PORT")]
+        address: Option<Address>,
     },
+}
+
+/// Explains a `backup restore` without its flags, whose argument is usually the name of a service or project.
+fn incomplete_restore(argument: &Path) -> String {
+    let name = argument.display();
+    format!(
+        "`backup restore` restores the masters from a directory, and requires --work-dir and --address; to restore the volumes \
+         of a service or project, run `mesolith service restore {name}`"
+    )
 }
 
 impl Backup {
@@ -74,7 +92,12 @@ impl Backup {
                     if any_master { masters.leader().any_master() } else { masters.leader() };
                 on_host(HostCommand::CreateBackup { source, dir, without_history, json })
             }
-            Verb::Restore { backup, keys, target } => {
+            Verb::Restore { backup, keys, work_dir, address } => {
+                let (Some(work_dir), Some(address)) = (work_dir, address) else {
+                    say(&incomplete_restore(&backup));
+                    return Ok(exit::USAGE.into());
+                };
+                let target = FirstMaster { work_dir, address };
                 on_host(HostCommand::RestoreBackup { backup, keys, target, without_history, json })
             }
         }
