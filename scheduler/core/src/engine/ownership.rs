@@ -11,7 +11,7 @@ use super::Step;
 use crate::event::Event;
 use crate::model::{Instance, Service, StopCause, VolumeRecord, Workload};
 use crate::volumes::driver::intact_source;
-use crate::volumes::lost_transfers::newer_copies;
+use crate::volumes::restore::newer_copies;
 use crate::volumes::transfers::{has_backup, instances};
 
 impl Step<'_> {

@@ -15,7 +15,7 @@ use crate::event::Event;
 use crate::model::{Generations, Instance, Path, State, Uuid, VolumeOwner, VolumeRecord};
 use crate::volumes::group::writers;
 use crate::volumes::users::{group_records, mounted};
-use crate::volumes::{Holding, anonymous, locate, newest};
+use crate::volumes::{Holding, anonymous, locate, newest, restore};
 
 /// How long a volume in use keeps its generation. A disk that is reverted by less can go unnoticed.
 const GENERATION_MS: u64 = 600_000;
@@ -72,28 +72,12 @@ impl Step<'_> {
             let (service, volume) = (record.service.clone(), copy.id.as_str().into());
             self.record(&Event::VolumeCopyAccepted { service, instance, volume });
         }
-        if let Some(stored) = copy.record.as_ref().filter(|_| is_first) {
-            self.complete_found(record, stored);
+        let stored = copy.record.as_ref().filter(|_| is_first);
+        if let Some(completed) = stored.and_then(|it| restore::completed(record, it)) {
+            self.record(&Event::VolumesRetained { retained: Arc::new(completed) });
         }
         if hold(self) != before {
             self.plan_volume_users();
-        }
-    }
-
-    /// Gives a volume that restored masters have found what only its agent's record has.
-    fn complete_found(&mut self, found: &VolumeRecord, stored: &Record) {
-        let service = match &stored.owner {
-            Owner::Instance { service, .. } => service.parse::<Path>().ok(),
-            Owner::Group { .. } | Owner::Replica { .. } => None,
-        };
-        let completed = VolumeRecord {
-            service: service.unwrap_or_else(|| found.service.clone()),
-            kind: found.kind.or(stored.kind),
-            origin: found.origin.clone().or_else(|| stored.origin.clone()),
-            ..found.clone()
-        };
-        if found.is_found && completed != *found {
-            self.record(&Event::VolumesRetained { retained: Arc::new(completed) });
         }
     }
 

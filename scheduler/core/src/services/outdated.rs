@@ -10,7 +10,7 @@ use crate::host::View;
 use crate::model::{Instance, Service, State};
 use crate::placement::Pinned;
 use crate::volumes::failover::{is_requested, lacks_lease, protected};
-use crate::volumes::lost_transfers::is_used_on;
+use crate::volumes::restore::is_used_on;
 use crate::volumes::transfers::has_backup;
 use crate::volumes::units::{Part, Unit};
 use crate::volumes::{absent, newest};

@@ -11,14 +11,14 @@ use crate::host::View;
 use crate::model::{Instance, Mismatch, Service, State, StopCause, Uuid, Version};
 use crate::placement::Pinned;
 use crate::volumes::failover::is_fenced;
-use crate::volumes::group::{former_writer, is_left_behind, lost_writer, restart_remedy};
+use crate::volumes::group::{former_writer, is_left_behind, restart_remedy};
 use crate::volumes::newest::CopyHold;
+use crate::volumes::restore::{CreationHold, creation_hold, lost_writer};
 use crate::volumes::transfers::is_connected;
 use crate::volumes::unprotected::{lacks_unsaved_data, unsaved_data_hold};
 use crate::volumes::users::is_held;
 use crate::volumes::{
     Lack, Resize, UNCONFIRMED, former_tasks, host_ports, is_lost, is_taken, locate, strays,
-    unreported,
 };
 
 /// The interval at which a [`DataHold`] is checked again. It can end by a change of any agent or quota.
@@ -374,12 +374,12 @@ fn fresh_hold(
     let retained = state.retained.values().filter(|it| it.is_for(&service.id));
     let mut mismatches = retained.filter_map(|it| it.mismatch(&spec.needs, owner));
     let mismatch = mismatches.next().filter(|_| spec.needs.is_stateful());
-    let restore = || Some(DataHold::Restore(unreported(view, state.restored_at?)?.0));
-    let is_unconfirmed = state.is_restore_unconfirmed && spec.needs.is_stateful();
-    mismatch
-        .map(DataHold::Retained)
-        .or_else(restore)
-        .or(is_unconfirmed.then_some(DataHold::UnconfirmedRestore))
+    mismatch.map(DataHold::Retained).or_else(|| match creation_hold(state, view)? {
+        CreationHold::Unreported(agent) => Some(DataHold::Restore(agent)),
+        CreationHold::Unconfirmed => {
+            spec.needs.is_stateful().then_some(DataHold::UnconfirmedRestore)
+        }
+    })
 }
 
 /// Returns the instance that is not replaced because it may still write to an exclusive volume.

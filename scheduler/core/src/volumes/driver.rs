@@ -8,10 +8,9 @@ use platform_state::backups::{Command, Phase, Source, Transfer};
 use statemachine::resources::Resource;
 use statemachine::{AgentId, Time};
 
+use super::restore::{is_doubtful, may_be_newer};
 use super::targets::{choose_target_with_space, has_volume};
-use super::transfers::{
-    awaited_rollback, blocker, former_copies, is_connected, may_be_newer, running_job,
-};
+use super::transfers::{awaited_rollback, blocker, former_copies, is_connected, running_job};
 use super::units::Unit;
 use crate::host::View;
 use crate::model::State;
@@ -138,10 +137,7 @@ impl Driver {
         self.sizes.retain(|number, _| state.platform.backups.active().any(|it| it.0 == *number));
         for (number, transfer) in state.platform.backups.active() {
             let transfer: &Transfer = transfer;
-            // It may have completed in the lost history. Repeating a restore would discard the writes since then.
-            let is_doubtful =
-                state.restored_at.is_some_and(|it| transfer.at < it && it <= view.now)
-                    && !crate::planted("LostRestoreRepeated");
+            let is_doubtful = is_doubtful(state, view, transfer);
             let measured = agents.measured_bytes((number, transfer));
             let is_new_size = measured.is_some_and(|it| self.sizes.insert(number, it).is_none());
             let bytes = match transfer.source {

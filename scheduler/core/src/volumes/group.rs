@@ -10,7 +10,8 @@ use statemachine::task::Task;
 
 use super::anonymous;
 use super::holding::locate;
-use super::name::{instance_of_task, instance_of_volume, is_group_volume};
+use super::name::{instance_of_volume, is_group_volume};
+use super::restore::{CreationHold, UNCONFIRMED, creation_hold};
 use crate::host::View;
 use crate::model::{
     Amounts, Job, JobName, Needs, Path, Scale, Service, Spec, State, VolumeOwner, VolumeRecord,
@@ -161,26 +162,6 @@ pub(crate) fn is_left_behind(state: &State, view: View<'_>, spec: &Spec, task: &
         && agent.is_none_or(|it| !it.connection.is_connected())
         && super::external::exclusive(spec).next().is_none()
         && spec.template.group_volumes().filter(|it| it.exclusive).all(has_left)
-}
-
-/// Returns the agent on which a service that a restore has lost uses one of a template's exclusive volumes. It may be
-/// the same database under a later name.
-pub(crate) fn lost_writer(state: &State, view: View<'_>, template: &Template) -> Option<AgentId> {
-    let group = state.restored_at.and_then(|_| group_of(template))?;
-    template.group_volumes().filter(|volume| volume.exclusive).find_map(|volume| {
-        let agent = locate(view.cluster, &find(state, &group, &volume.name)?.instance)?.agent;
-        let id = group_volume_on(agent, volume)?.volume_id()?.1.as_bytes();
-        let mut tasks = agent.tasks.iter().filter_map(|key| view.cluster.tasks.get(key));
-        let is_used = tasks.any(|task| {
-            let service = instance_of_task(&task.key.task).map(|(service, ..)| service);
-            // Only its launch describes such a task. Every form of that has the volume's unique id.
-            service.is_some_and(|service| state.service(&service).is_none())
-                && !state.owners.contains_key(&task.key.task)
-                && !task.state.is_terminal()
-                && task.payload.windows(id.len()).any(|bytes| bytes == id)
-        });
-        is_used.then_some(agent.id)
-    })
 }
 
 /// Returns the names of the volumes that must be on one agent with those of a template, and the definitions that
@@ -347,17 +328,17 @@ fn check_creation(
     needs: &Needs,
     (name, disk): (&str, Scalar),
 ) -> Result<(), String> {
-    if state.restored_at.is_some_and(|it| super::restore::unreported(view, it).is_some()) {
-        return Err(format!(
-            "an agent that has not reconnected since the restore may have the volume '{name}'; start \
-             it, or mark it gone"
-        ));
-    }
-    if state.is_restore_unconfirmed {
-        return Err(format!(
-            "cannot create the volume '{name}' yet: {}",
-            super::restore::UNCONFIRMED
-        ));
+    match creation_hold(state, view) {
+        Some(CreationHold::Unreported(_)) => {
+            return Err(format!(
+                "an agent that has not reconnected since the restore may have the volume '{name}'; start \
+                 it, or mark it gone"
+            ));
+        }
+        Some(CreationHold::Unconfirmed) => {
+            return Err(format!("cannot create the volume '{name}' yet: {UNCONFIRMED}"));
+        }
+        None => {}
     }
     let tasks = vec![Amounts { disk, ..Amounts::default() }];
     let space = Demand::new(Arc::new(Needs { tasks, executor: None, ..needs.clone() }), 0, 1);

@@ -6,10 +6,10 @@ use statemachine::resources::{Resource, Scalar};
 use statemachine::task::Task;
 use statemachine::{AgentId, Principal, Role};
 
-use super::former::former_frameworks;
 use super::group::{is_wanted, writers};
 use super::holding::{locate, lost_volumes};
 use super::name::instance_of_task;
+use super::restore::former_frameworks;
 use crate::host::View;
 use crate::model::{
     Instance, Needs, Path, Service, State, StopCause, Uuid, VolumeOwner, VolumeRecord, Workload,

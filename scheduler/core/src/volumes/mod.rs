@@ -1,7 +1,6 @@
 //! The persistent volumes of instances, services and groups, as pure functions of the two states.
 //!
-//! A volume's id names its service, instance and index, so the agents' resources suffice to rebuild what a restore
-//! removed from the journal.
+//! `newest` keeps tasks from older copies, and `restore` rebuilds from the agents what a restore removed from the journal.
 
 mod adopt;
 pub(crate) mod anonymous;
@@ -9,12 +8,10 @@ pub mod driver;
 pub mod exposure;
 mod external;
 pub mod failover;
-mod former;
 pub(crate) mod group;
 mod holding;
 pub mod kept;
 mod listing;
-pub(crate) mod lost_transfers;
 pub mod matching;
 pub(crate) mod members;
 mod name;
@@ -23,7 +20,7 @@ pub mod recovery;
 pub(crate) mod rehearsal;
 mod resize;
 pub mod restorable;
-mod restore;
+pub(crate) mod restore;
 pub(crate) mod targets;
 pub mod transfers;
 pub mod trials;
@@ -31,16 +28,15 @@ pub mod units;
 pub mod unprotected;
 pub(crate) mod users;
 
-pub(crate) use adopt::{
-    adoptions, destroyed_namesake, found_on, kept_launch_count, retention, strays,
-};
+pub(crate) use adopt::{adoptions, kept_launch_count, retention, strays};
 pub use anonymous::replica_launch;
 pub(crate) use external::is_taken;
-pub(crate) use former::{former_frameworks, former_tasks, resembles};
 pub use group::{group_volume_on, site};
 pub(crate) use holding::{Holding, free_index, is_lost, locate, lost_history_end};
 pub use listing::{Listed, Stray, VolumeState, list, list_of, persistence_ids, stray_tasks};
 pub(crate) use name::{instance_of_task, named_owner, volume_id};
 pub use resize::Lack;
 pub(crate) use resize::{Resize, excess, host_ports};
-pub(crate) use restore::{UNCONFIRMED, absent, unreported};
+pub(crate) use restore::{
+    UNCONFIRMED, absent, destroyed_namesake, former_frameworks, former_tasks, found_on, resembles,
+};

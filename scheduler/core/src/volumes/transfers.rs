@@ -243,16 +243,3 @@ pub(crate) fn former_copies(
     }
     copies
 }
-
-/// Returns whether an agent's former copy may have writes that the owner's lacks. Restored masters have only inferred the
-/// owner, so they rule that out only for the source of a move of their own.
-pub(super) fn may_be_newer(state: &State, agent: AgentId, labels: &[u8]) -> bool {
-    state.restored_at.is_some_and(|restored_at| {
-        !state.platform.backups.transfers.values().any(|it| {
-            it.at >= restored_at
-                && it.source == Source::Agent(agent)
-                && it.includes(labels)
-                && matches!(it.phase, Phase::Done(_))
-        })
-    })
-}

@@ -7,7 +7,7 @@ use statemachine::task::Task;
 use super::protected::is_requested;
 use crate::host::View;
 use crate::model::{Service, State};
-use crate::volumes::unreported;
+use crate::volumes::restore::creation_hold;
 
 /// Returns whether a transfer is a failover from an agent. It waits for no task there, even while the connection seems open.
 pub(crate) fn is_abandoned(state: &State, transfer: &Transfer, agent: AgentId) -> bool {
@@ -54,8 +54,7 @@ pub fn has_diverged(
 
 /// Returns whether every host that may hold a lease of a lost history has reconnected, or was given up.
 pub fn is_reconciled(state: &State, view: View<'_>) -> bool {
-    !state.is_restore_unconfirmed
-        && state.restored_at.is_none_or(|at| unreported(view, at).is_none())
+    creation_hold(state, view).is_none()
 }
 
 /// Returns whether restored masters cannot tell yet that an agent still holds a lease.

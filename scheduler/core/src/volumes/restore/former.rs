@@ -1,4 +1,4 @@
-//! Recognizes the frameworks that the scheduler had in the history that a restore lost.
+//! Recognizes the frameworks and the writers that the scheduler had in the history that a restore lost.
 //!
 //! If the backup has no framework, a service can be defined before an agent reports the earlier one. The scheduler then
 //! has a new framework, and cannot adopt the tasks of the earlier one.
@@ -7,10 +7,14 @@ use std::sync::Arc;
 
 use statemachine::framework::Framework;
 use statemachine::task::Task;
-use statemachine::{FrameworkId, TaskKey};
+use statemachine::{AgentId, FrameworkId, TaskKey};
 
 use crate::host::View;
 use crate::model::{Path, State};
+use crate::template::Template;
+use crate::volumes::group::{find, group_of, group_volume_on};
+use crate::volumes::holding::locate;
+use crate::volumes::name::instance_of_task;
 
 /// Returns whether a disconnected framework is described as the scheduler with this name describes its own.
 pub(crate) fn resembles(view: View<'_>, name: &str, framework: &Framework) -> bool {
@@ -47,4 +51,24 @@ pub(crate) fn former_tasks<'a>(
         found.extend(own.map(|(_, task)| task).filter(|it| !it.state.is_terminal()));
     }
     found
+}
+
+/// Returns the agent on which a service that a restore has lost uses one of a template's exclusive volumes. It may be
+/// the same database under a later name.
+pub(crate) fn lost_writer(state: &State, view: View<'_>, template: &Template) -> Option<AgentId> {
+    let group = state.restored_at.and_then(|_| group_of(template))?;
+    template.group_volumes().filter(|volume| volume.exclusive).find_map(|volume| {
+        let agent = locate(view.cluster, &find(state, &group, &volume.name)?.instance)?.agent;
+        let id = group_volume_on(agent, volume)?.volume_id()?.1.as_bytes();
+        let mut tasks = agent.tasks.iter().filter_map(|key| view.cluster.tasks.get(key));
+        let is_used = tasks.any(|task| {
+            let service = instance_of_task(&task.key.task).map(|(service, ..)| service);
+            // Only its launch describes such a task. Every form of that has the volume's unique id.
+            service.is_some_and(|service| state.service(&service).is_none())
+                && !state.owners.contains_key(&task.key.task)
+                && !task.state.is_terminal()
+                && task.payload.windows(id.len()).any(|bytes| bytes == id)
+        });
+        is_used.then_some(agent.id)
+    })
 }

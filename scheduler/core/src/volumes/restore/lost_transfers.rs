@@ -6,15 +6,17 @@
 //! owner has reported none, or is given up.
 
 use bytes::Bytes;
+use platform_state::backups::{Phase, Source, Transfer};
+use statemachine::AgentId;
 use statemachine::agent::Agent;
 use statemachine::task::Task;
 
-use super::holding::{Holding, locate, lost_history_end};
-use super::name::{instance_of_task, is_group_volume};
-use super::units::{Part, owners, units};
 use crate::host::View;
 use crate::model::{Instance, State};
 use crate::placement::reserved_by;
+use crate::volumes::holding::{Holding, locate, lost_history_end};
+use crate::volumes::name::{instance_of_task, is_group_volume};
+use crate::volumes::units::{Part, owners, units};
 
 /// The copies on one agent that are newer than those of their recorded owners.
 #[derive(Debug, Default)]
@@ -93,4 +95,23 @@ fn users<'a>(view: View<'a>, agent: &'a Agent, part: &'a Part) -> impl Iterator<
         let tasks = agent.tasks.iter().filter_map(move |key| view.cluster.tasks.get(key));
         tasks.map(AsRef::as_ref).filter(|it: &&Task| it.kill.is_none()).filter(mounts)
     })
+}
+
+/// Returns whether an agent's former copy may have writes that the owner's lacks. Restored masters have only inferred the
+/// owner, so they rule that out only for the source of a move of their own.
+pub(crate) fn may_be_newer(state: &State, agent: AgentId, labels: &[u8]) -> bool {
+    state.restored_at.is_some_and(|restored_at| {
+        !state.platform.backups.transfers.values().any(|it| {
+            it.at >= restored_at
+                && it.source == Source::Agent(agent)
+                && it.includes(labels)
+                && matches!(it.phase, Phase::Done(_))
+        })
+    })
+}
+
+/// Returns whether a transfer may have completed in the lost history. Repeating a restore would discard the writes since then.
+pub(crate) fn is_doubtful(state: &State, view: View<'_>, transfer: &Transfer) -> bool {
+    state.restored_at.is_some_and(|it| transfer.at < it && it <= view.now)
+        && !crate::planted("LostRestoreRepeated")
 }

@@ -5,24 +5,32 @@ use std::sync::Arc;
 
 use statemachine::{AgentId, Time};
 
-use super::holding::Holding;
 use crate::host::View;
 use crate::model::{Generations, State};
 use crate::reconciliation::RESTORE_GRACE_MS;
+use crate::volumes::holding::Holding;
 
 /// Why no empty volume is created after a restore, with the remedy.
 pub(crate) const UNCONFIRMED: &str = "the masters were restored, and a host that joined after their backup may have its data; \
     start all hosts, then run `mesolith backup confirm-restore` as an administrator";
 
-/// An agent that has not reported its volumes since a restore. `None` is one that the backup lacks.
-pub(crate) struct Unreported(pub(crate) Option<AgentId>);
+/// Why an empty volume could take the place of one that an agent has yet to bring.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CreationHold {
+    /// This agent, or with `None` one that the backup lacks, has not reported its volumes.
+    Unreported(Option<AgentId>),
+    /// No operator has confirmed that all hosts are back.
+    Unconfirmed,
+}
 
-/// Returns the agent for which the creation of volumes waits.
-pub(crate) fn unreported(view: View<'_>, restored_at: Time) -> Option<Unreported> {
-    if (restored_at..restored_at.after_ms(RESTORE_GRACE_MS)).contains(&view.now) {
-        return Some(Unreported(None));
-    }
-    absent(view, restored_at).map(|it| Unreported(Some(it)))
+/// Returns why no volume may be created yet.
+pub(crate) fn creation_hold(state: &State, view: View<'_>) -> Option<CreationHold> {
+    let unreported = state.restored_at.and_then(|at| {
+        let is_recent = (at..at.after_ms(RESTORE_GRACE_MS)).contains(&view.now);
+        if is_recent { Some(None) } else { absent(view, at).map(Some) }
+    });
+    let unconfirmed = state.is_restore_unconfirmed.then_some(CreationHold::Unconfirmed);
+    unreported.map(CreationHold::Unreported).or(unconfirmed)
 }
 
 /// Returns an agent that the backup has, and that has not reconnected.
@@ -31,7 +39,7 @@ pub(crate) fn absent(view: View<'_>, restored_at: Time) -> Option<AgentId> {
 }
 
 /// Returns an agent that has brought another copy of a reservation to restored masters, and has not reported its generations.
-pub(super) fn unreported_copy(
+pub(crate) fn unreported_copy(
     state: &State,
     view: View<'_>,
     own: Holding<'_>,
