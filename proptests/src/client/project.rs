@@ -188,7 +188,7 @@ fn volumes(quorum: &Quorum) -> impl Iterator<Item = Volume> {
 }
 
 fn is_partly_restored(oracle: &Oracle, volume: &Volume) -> bool {
-    let mut instances = oracle.services.state().retained.values().map(|it| &it.instance);
+    let mut instances = oracle.services.state().retained.values().map(|it| it.place());
     instances
         .any(|it| it.id.to_string() == volume.instance && oracle.services.is_partly_restored(it))
 }

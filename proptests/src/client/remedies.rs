@@ -14,7 +14,7 @@ use crate::sim_event::UserRequest;
 pub fn release_held_instances(hosts: &[Agent], quorum: &Quorum, env: &mut Environment) {
     for service in env.oracle.services.state().services.clone().values() {
         for instance in service.instances.values() {
-            let is_partly_restored = env.oracle.services.is_partly_restored(instance);
+            let is_partly_restored = env.oracle.services.is_partly_restored(instance.place());
             if is_partly_restored {
                 env.oracle.workloads.data.write_off_instance(&instance.id.to_string());
             }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use platform_state::backups::{self, Phase, Source};
-use scheduler_core::model::{Instance, Scale, Service, StopCause, Uuid};
+use scheduler_core::model::{Instance, Place, Scale, Service, StopCause, Uuid};
 use scheduler_core::{Event, State};
 use statemachine::{TaskState, Time};
 
@@ -45,9 +45,9 @@ impl Services {
 
     /// Returns whether a restore of an instance's volumes has failed during its installation, and none has followed. The
     /// host's copy is then invalid, so the instance waits for an operator.
-    pub fn is_partly_restored(&self, instance: &Instance) -> bool {
-        instance.home.as_deref() == Some("")
-            && instance.reservation.as_deref().is_some_and(|labels| {
+    pub fn is_partly_restored(&self, place: Place<'_>) -> bool {
+        place.awaits_restore()
+            && place.labels.map(|labels| &**labels).is_some_and(|labels| {
                 self.partly_restored.contains(labels) && !self.state.platform.backups.holds(labels)
             })
     }

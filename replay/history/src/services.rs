@@ -191,8 +191,8 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
             it.text("instance", instance).number("instance_index", *index)
         }
         Event::VolumesRetained { retained } => it
-            .text("instance", retained.instance.id)
-            .text("agent_id", names.agent(retained.instance.agent))
+            .text("instance", retained.id)
+            .text("agent_id", names.agent(retained.agent))
             .list("volumes", retained.volumes.iter())
             .maybe("owner", retained.principal.as_ref())
             .text("discarded", retained.is_discarded),

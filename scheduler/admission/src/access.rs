@@ -421,7 +421,7 @@ fn authorize_events(context: Context<'_>, events: &[Event]) -> Result<(), Error>
             Event::ServiceDeleted { service, keeps_volumes: false, .. } => may_destroy(service)?,
             // Assigning volumes to another service or owner gives their data away.
             Event::VolumesRetained { retained } => {
-                let earlier = state.retained.get(&retained.instance.id).unwrap_or(retained);
+                let earlier = state.retained.get(&retained.id).unwrap_or(retained);
                 if !operates(&earlier.service) || !operates(&retained.service) {
                     check(Action::RegisterFrameworks, &retained.role)?;
                     may_destroy_of(earlier.principal.as_ref())?;

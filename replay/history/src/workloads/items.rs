@@ -107,7 +107,7 @@ pub(super) fn items(states: &States) -> Items<'_> {
         let facts = Builder::default()
             .text("instance", id)
             .text("service", &it.service)
-            .text("agent_id", states.cluster.agent_text(it.instance.agent))
+            .text("agent_id", states.cluster.agent_text(it.agent))
             .text("role", &it.role)
             .text("volumes", it.volumes.join(","))
             .text("owner", author(it.principal.as_ref()))

@@ -43,7 +43,7 @@ fn shop() -> Client {
 /// Returns the ids and names of the volumes that are not being destroyed.
 fn volumes(client: &Client) -> BTreeSet<(Uuid, String)> {
     let kept = client.harness.state().retained.values().filter(|it| !it.is_discarded);
-    kept.map(|it| (it.instance.id, it.volumes[0].to_string())).collect()
+    kept.map(|it| (it.id, it.volumes[0].to_string())).collect()
 }
 
 fn plan(client: &mut Client, request: &Value) -> (String, Vec<String>) {

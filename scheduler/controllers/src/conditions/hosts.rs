@@ -14,7 +14,7 @@ const REGISTRATION_MS: u64 = 15_000;
 
 pub(super) fn check(state: &State, view: View<'_>, findings: &mut Findings) {
     for (record, hold) in newest::outdated(state, view) {
-        let Some(agent) = view.cluster.agents.get(&record.instance.agent) else { continue };
+        let Some(agent) = view.cluster.agents.get(&record.agent) else { continue };
         let (owner, names) = (record.service.as_str(), record.volumes.join(", "));
         let cause = format!("{names} of {owner}: {}", hold.describe(view, owner));
         findings.add(Code::VOLUME_CONFLICT.of(&agent.description.hostname, &cause));

@@ -105,7 +105,7 @@ impl Agenda {
                 .values()
                 .map(|release| release.agent)
                 .chain(state.claims.keys().copied())
-                .chain(state.retained.values().map(|it| it.instance.agent))
+                .chain(state.retained.values().map(|it| it.agent))
                 .collect(),
             survey: Survey::everything(state),
             is_unordered: true,
@@ -317,7 +317,7 @@ impl Agenda {
                 self.workloads.extend(state.children_of(job).cloned().map(Workload::Job));
             }
             Event::SchedulerRegistered { .. } => self.survey.repeat(),
-            Event::VolumesRetained { retained } => self.agents.extend([retained.instance.agent]),
+            Event::VolumesRetained { retained } => self.agents.extend([retained.agent]),
             Event::RestoreDetected { .. }
             | Event::RestoreConfirmationRequired {}
             | Event::HostsAbandoned { .. }

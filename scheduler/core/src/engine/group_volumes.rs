@@ -10,9 +10,7 @@ use statemachine::{AgentId, Principal, Time};
 
 use super::Step;
 use crate::event::Event;
-use crate::model::{
-    DiskType, Instance, Needs, Path, Spec, Uuid, Volume, VolumeOwner, VolumeRecord,
-};
+use crate::model::{DiskType, Needs, Path, Spec, Uuid, Volume, VolumeOwner, VolumeRecord};
 use crate::placement::{
     Allocation, Demand, Scorer, Site, Source, available, is_eligible, regular_quantities,
     without_overuse,
@@ -79,9 +77,8 @@ impl Step<'_> {
         for (name, size) in missing(&self.scheduler.state, &group, &spec.template) {
             let needs = self.volume_needs(&spec.needs, name, size);
             let (seed, now) = (self.host.random(), self.now());
-            let place = Instance::new(Uuid::new(seed, now), agent, Time(0), now);
-            let mut record =
-                VolumeRecord::new(VolumeOwner::Group, &group, owner.as_ref(), &needs, &place);
+            let (place, own) = ((Uuid::new(seed, now), agent), (VolumeOwner::Group, &group));
+            let mut record = VolumeRecord::new(own, owner.as_ref(), &needs, place, now);
             let mounted = spec.template.group_volumes().find(|it| it.name == name);
             record.origin = mounted.and_then(|it| it.origin.clone());
             record.kind = mounted.and_then(|volume| volume.kind);
@@ -171,7 +168,7 @@ impl Step<'_> {
 
     /// Creates the only volume of a record.
     pub(super) fn create_volume(&mut self, mut record: VolumeRecord, needs: &Needs) -> Option<()> {
-        let (view, agent) = (self.host.view(), record.instance.agent);
+        let (view, agent) = (self.host.view(), record.agent);
         let mut pool = available(view.cluster.agents.get(&agent)?);
         let space = Source::Common(view.wire).take_disk(needs, &mut pool, needs.volumes.first()?);
         let mut allocation = Allocation { volumes: vec![space.ok()?], ..Allocation::default() };
@@ -183,7 +180,7 @@ impl Step<'_> {
             self.operate(agent, Request::Unreserve(Ok(reserved)));
             return None;
         }
-        record.instance.reservation = Some(labels);
+        record.labels = Some(labels);
         self.record(&Event::VolumesRetained { retained: Arc::new(record) });
         Some(())
     }

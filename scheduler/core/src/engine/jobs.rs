@@ -161,7 +161,7 @@ impl Step<'_> {
                 (run, attempt, &[][..], may_be_slot)
             };
         let (state, template) = (&self.scheduler.state, &job.spec_of(&run).task.template);
-        let places = group_records(state, template).map(|it| &it.instance);
+        let places = group_records(state, template).map(crate::model::VolumeRecord::place);
         let launch = JobLaunch {
             framework,
             substitute_user: view.substitute_user(Some(framework)),

@@ -9,9 +9,7 @@ use statemachine::{Reason, Status, TaskId, TaskState};
 use super::Step;
 use crate::event::Event;
 use crate::host::Launch;
-use crate::model::{
-    Instance, InstanceTask, Path, Uuid, Version, VolumeOwner, VolumeRecord, Workload,
-};
+use crate::model::{Instance, InstanceTask, Path, Uuid, Version, VolumeRecord, Workload};
 use crate::placement::Allocation;
 use crate::services::{keeps_containers, network_owner, replicas};
 use crate::volumes::users::mounted;
@@ -129,8 +127,7 @@ impl Step<'_> {
             index = known.and_then(|it| free_index(it));
             let principal = known.and_then(|it| it.owner.as_ref());
             let new = Instance { index, ..Instance::new(id, offer.agent, version.at, view.now) };
-            let record =
-                VolumeRecord::new(VolumeOwner::Instance, service, principal, &spec.needs, &new);
+            let record = VolumeRecord::of_instance(service, principal, &spec.needs, &new);
             let (labels, reserved, volumes) = self.reserve(&record, &spec.needs, &mut allocation);
             conversions = vec![Operation::reserve(Ok(reserved)), Operation::create(Ok(volumes))];
             reservation = Some(labels);

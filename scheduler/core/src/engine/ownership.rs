@@ -9,7 +9,7 @@ use statemachine::agent::{Agent, MarkGone};
 
 use super::Step;
 use crate::event::Event;
-use crate::model::{Instance, Service, StopCause, VolumeRecord, Workload};
+use crate::model::{Instance, Place, Service, StopCause, Workload};
 use crate::volumes::driver::intact_source;
 use crate::volumes::restore::newer_copies;
 use crate::volumes::transfers::{has_backup, instances};
@@ -20,8 +20,7 @@ impl Step<'_> {
         let cluster = self.host.view().cluster;
         let source = intact_source(cluster, transfer).and_then(|it| cluster.agents.get(&it));
         let (agent, home) = source.map(|it| (it.id, it.description.hostname.clone())).unzip();
-        let is_own =
-            |it: &Instance| it.reservation.as_ref().is_some_and(|own| transfer.includes(own));
+        let is_own = |it: Place<'_>| it.labels.is_some_and(|own| transfer.includes(own));
         if !crate::planted("UninstalledVolumeKept") {
             self.rehome(is_own, agent, Some(&home.unwrap_or_default()));
         }
@@ -59,11 +58,10 @@ impl Step<'_> {
             return;
         }
         self.give_up_users(|it| copies.labels.contains(it), Some(agent.id));
-        let is_own =
-            |it: &Instance| it.reservation.as_ref().is_some_and(|it| copies.labels.contains(it));
+        let is_own = |it: Place<'_>| it.labels.is_some_and(|it| copies.labels.contains(it));
         // Without backups, a volume's first transfer was a move and has left no other copy. Its host may also just have a new name.
         let has_backups = !self.scheduler.state.platform.backups.catalog.is_empty();
-        let is_bound = |it: &Instance| has_backups || it.home.is_some();
+        let is_bound = |it: Place<'_>| has_backups || it.home.is_some();
         self.rehome(
             |it| is_own(it) && is_bound(it),
             Some(agent.id),
@@ -108,7 +106,7 @@ impl Step<'_> {
     /// Gives the selected stateful instances and volume records another home. Returns their former agents and their labels.
     pub(super) fn rehome(
         &mut self,
-        select: impl Fn(&Instance) -> bool,
+        select: impl Fn(Place<'_>) -> bool,
         agent: Option<AgentId>,
         home: Option<&Arc<str>>,
     ) -> Vec<(AgentId, Bytes)> {
@@ -124,8 +122,10 @@ impl Step<'_> {
             }
         };
         for service in state.services.values() {
-            for instance in
-                service.instances.values().filter(|it| it.reservation.is_some() && select(it))
+            for instance in service
+                .instances
+                .values()
+                .filter(|it| it.reservation.is_some() && select(it.place()))
             {
                 events.extend((!instance.is_stopped()).then(|| Event::InstanceStopped {
                     service: service.id.clone(),
@@ -137,11 +137,9 @@ impl Step<'_> {
                 });
             }
         }
-        for record in state.retained.values().filter(|it| select(&it.instance)) {
-            let retained = Arc::new(VolumeRecord {
-                instance: moved(&record.instance),
-                ..VolumeRecord::clone(record)
-            });
+        for record in state.retained.values().filter(|it| select(it.place())) {
+            former.extend(record.labels.clone().map(|labels| (record.agent, labels)));
+            let retained = Arc::new(record.moved(agent.unwrap_or(record.agent), home.cloned()));
             events.push(Event::VolumesRetained { retained });
         }
         for event in &events {

@@ -15,7 +15,7 @@ use crate::event::Event;
 use crate::model::{Generations, Instance, Path, State, Uuid, VolumeOwner, VolumeRecord};
 use crate::volumes::group::writers;
 use crate::volumes::users::{group_records, mounted};
-use crate::volumes::{Holding, anonymous, locate, newest, restore};
+use crate::volumes::{Holding, anonymous, locate_at, newest, restore};
 
 /// How long a volume in use keeps its generation. A disk that is reverted by less can go unnoticed.
 const GENERATION_MS: u64 = 600_000;
@@ -38,14 +38,12 @@ impl Step<'_> {
                 continue;
             };
             self.count_generation(&record, agent.id, copy);
-            let known = generations(&self.scheduler.state, record.instance.id, &copy.id);
+            let known = generations(&self.scheduler.state, record.id, &copy.id);
             let is_old = |it: &Generations| {
                 self.now().since_ms(it.at) >= GENERATION_MS && self.is_in_use(&record)
             };
-            if record.instance.agent == agent.id
-                && known.is_none_or(|it| it.is_accepted || is_old(it))
-            {
-                due.insert(record.instance.id);
+            if record.agent == agent.id && known.is_none_or(|it| it.is_accepted || is_old(it)) {
+                due.insert(record.id);
             }
         }
         for id in due {
@@ -54,10 +52,10 @@ impl Step<'_> {
     }
 
     fn count_generation(&mut self, record: &VolumeRecord, agent: AgentId, copy: &Reported) {
-        let (instance, generation) = (record.instance.id, copy.generation());
+        let (instance, generation) = (record.id, copy.generation());
         let known = generations(&self.scheduler.state, instance, &copy.id);
         let is_first = known.is_none();
-        let is_chosen = copy.is_recreated && agent == record.instance.agent;
+        let is_chosen = copy.is_recreated && agent == record.agent;
         let is_counted = |it: &Generations| {
             it.copies.get(&agent) == Some(&generation) && (it.is_accepted || !is_chosen)
         };
@@ -65,7 +63,7 @@ impl Step<'_> {
             return;
         }
         let hold =
-            |step: &Self| newest::hold(&step.scheduler.state, step.host.view(), &record.instance);
+            |step: &Self| newest::hold(&step.scheduler.state, step.host.view(), record.place());
         let (before, volume) = (hold(self), copy.id.as_str().into());
         self.record(&Event::VolumeCopyReported { instance, volume, agent, generation });
         if is_chosen {
@@ -82,7 +80,7 @@ impl Step<'_> {
     }
 
     fn is_in_use(&self, record: &VolumeRecord) -> bool {
-        locate(self.host.view().cluster, &record.instance).is_some_and(Holding::is_used)
+        locate_at(self.host.view().cluster, record.place()).is_some_and(Holding::is_used)
             || !writers(&self.scheduler.state, record).is_empty()
     }
 
@@ -94,8 +92,8 @@ impl Step<'_> {
         let state = &self.scheduler.state;
         let own =
             state.stateful.iter().filter_map(|(id, it)| state.services.get(it)?.instances.get(id));
-        let mut all = state.retained.values().map(|it| &it.instance).chain(own.map(AsRef::as_ref));
-        id.or_else(|| Some(all.find(|it| it.reservation.as_ref() == Some(labels))?.id))
+        let mut all = state.retained.values().map(|it| it.place()).chain(own.map(|it| it.place()));
+        id.or_else(|| Some(all.find(|it| it.labels == Some(labels))?.id))
     }
 
     /// Lists the reservations whose generations advance with an event that is about to be applied.
@@ -119,7 +117,7 @@ impl Step<'_> {
             ),
             Event::RunEnded { job, run, .. } => {
                 state.spec_of_run(job, *run).map_or_default(|spec| {
-                    group_records(state, &spec.task.template).map(|it| it.instance.id).collect()
+                    group_records(state, &spec.task.template).map(|it| it.id).collect()
                 })
             }
             Event::Platform(platform_state::Event::Backups(Backups::BackupTaken {
@@ -137,7 +135,7 @@ impl Step<'_> {
     pub(super) fn advance_records(&mut self, id: Uuid) -> Option<()> {
         let (state, cluster) = (&self.scheduler.state, self.host.view().cluster);
         let record = state.volumes_of(id).filter(|it| !it.is_discarded)?;
-        let holding = locate(cluster, &record.instance)?;
+        let holding = locate_at(cluster, record.place())?;
         (!state.platform.backups.holds(holding.labels)).then_some(())?;
         let advance = |(role, volume): (&statemachine::Role, &Arc<str>)| {
             let known = generations(state, id, volume);
@@ -185,7 +183,7 @@ impl Step<'_> {
             volumes.iter().filter_map(|(it, _)| self.reservation_of(&it.resource)).collect();
         let mut events = Vec::new();
         for record in reservations.into_iter().filter_map(|id| state.volumes_of(id)) {
-            let instance = record.instance.id;
+            let instance = record.id;
             for (volume, known) in state.generations.get(&instance).into_iter().flatten() {
                 let is_chosen = match source {
                     Source::Agent(agent) => known.outdated_on(*agent).is_none(),
@@ -212,6 +210,6 @@ fn owner_of(record: &VolumeRecord) -> Owner {
     match anonymous::origin(record) {
         Some((service, number)) => Owner::Replica { service: service.to_string(), number },
         None if record.owner == VolumeOwner::Group => Owner::Group { group: path },
-        None => Owner::Instance { service: path, index: record.instance.index },
+        None => Owner::Instance { service: path, index: record.index },
     }
 }

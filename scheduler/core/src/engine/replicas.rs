@@ -131,9 +131,9 @@ impl Step<'_> {
                 &replica.volume_name(&service.id),
                 VOLUME_SIZE,
             );
-            let place = Instance::new(replica.id, instance.agent, Time(0), replica.created_at);
+            let (place, own) = ((replica.id, instance.agent), (VolumeOwner::Group, &group));
             let mut record =
-                VolumeRecord::new(VolumeOwner::Group, &group, owner.as_ref(), &needs, &place);
+                VolumeRecord::new(own, owner.as_ref(), &needs, place, replica.created_at);
             (record.kind, record.origin) =
                 (Some(VolumeKind::Anonymous), Some(service.id.to_string()));
             let is_connected = view
@@ -163,10 +163,10 @@ impl Step<'_> {
                 Some((Arc::clone(it), origin(it).filter(|(id, _)| *id == service.id)?.1))
             })
             .collect();
-        candidates.sort_by_key(|(record, _)| Reverse(record.instance.launched_at));
+        candidates.sort_by_key(|(record, _)| Reverse(record.since));
         let mut taken = BTreeSet::new();
         for (record, number) in candidates {
-            let (id, agent) = (record.instance.id, record.instance.agent);
+            let (id, agent) = (record.id, record.agent);
             let is_rival = |it: Replica| it.number == number && (it.has_data || !record.is_found);
             if let Some((instance, known)) =
                 service.replicas().find(|(_, it)| it.id == id && !it.has_data)
@@ -181,10 +181,7 @@ impl Step<'_> {
                 && !service.replicas().any(|(_, it)| is_rival(it))
                 && taken.insert(number)
             {
-                let replica = Replica {
-                    has_data: true,
-                    ..Replica::new(id, number, record.instance.launched_at)
-                };
+                let replica = Replica { has_data: true, ..Replica::new(id, number, record.since) };
                 self.record(&Event::ReplicaRestored {
                     service: service.id.clone(),
                     agent,
@@ -208,8 +205,7 @@ impl Step<'_> {
         let Some(own) = self.framework().filter(|_| !kept.is_empty()) else { return };
         let state = &self.scheduler.state;
         for (instance, replica) in state.services.values().flat_map(|service| service.replicas()) {
-            let agent =
-                state.retained.get(&replica.id).map_or(instance.agent, |it| it.instance.agent);
+            let agent = state.retained.get(&replica.id).map_or(instance.agent, |it| it.agent);
             if let Some(ids) = kept.get_mut(&agent) {
                 ids.insert(replica.id.to_string());
             }

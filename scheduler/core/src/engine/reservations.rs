@@ -26,8 +26,7 @@ impl Step<'_> {
     ) -> (Bytes, Resources, Resources) {
         let framework = self.framework();
         let wire_id = framework.as_ref().map_or("", |own| &own.wire_id);
-        let labels =
-            self.host.view().wire.reservation_labels(wire_id, &record.service, record.instance.id);
+        let labels = self.host.view().wire.reservation_labels(wire_id, &record.service, record.id);
         // A framework with a principal can reserve only as that principal.
         let principal = framework.as_ref().and_then(|own| own.description.principal.as_ref());
         let principal = principal.or(record.principal.as_ref());
@@ -45,8 +44,8 @@ impl Step<'_> {
             self.try_release(*instance, release, agents);
         }
         for (id, retained) in &self.scheduler.state.retained.clone() {
-            let Some(labels) = retained.instance.reservation.clone() else { continue };
-            let release = Release { agent: retained.instance.agent, labels };
+            let Some(labels) = retained.labels.clone() else { continue };
+            let release = Release { agent: retained.agent, labels };
             if agents.contains(&release.agent) {
                 self.trim_retained(retained, &release);
             }

@@ -9,9 +9,9 @@ use statemachine::task::Acknowledge;
 use super::Step;
 use crate::event::Event;
 use crate::jobs::early_runs;
-use crate::model::{Instance, JobTask, VolumeRecord, Workload};
+use crate::model::{JobTask, VolumeRecord, Workload};
 use crate::volumes::{
-    destroyed_namesake, former_frameworks, found_on, instance_of_task, locate, lost_history_end,
+    destroyed_namesake, former_frameworks, found_on, instance_of_task, locate_at, lost_history_end,
     resembles,
 };
 
@@ -132,12 +132,11 @@ impl Step<'_> {
                     continue;
                 }
                 (None, Some(known)) => {
-                    let holder = locate(cluster, &known.instance).map(|it| it.agent.id);
-                    let Some(agent) = holder.filter(|it| *it != known.instance.agent) else {
+                    let holder = locate_at(cluster, known.place()).map(|it| it.agent.id);
+                    let Some(agent) = holder.filter(|it| *it != known.agent) else {
                         continue;
                     };
-                    let instance = Instance { agent, ..known.instance.clone() };
-                    VolumeRecord { instance, ..VolumeRecord::clone(known) }
+                    VolumeRecord { agent, ..VolumeRecord::clone(known) }
                 }
                 (None, None) if state.releases.contains_key(&id) => continue,
                 (None, None) => {

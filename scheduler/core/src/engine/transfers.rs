@@ -10,7 +10,7 @@ use statemachine::resources::{Name, Resource, Resources};
 
 use super::Step;
 use crate::event::Event;
-use crate::model::{Instance, Release};
+use crate::model::{Instance, Place, Release};
 use crate::placement::available;
 use crate::services::Rejection;
 use crate::volumes::targets::take_space;
@@ -81,8 +81,7 @@ impl Step<'_> {
                 return Err(Rejection::Conflict("the volumes were changed during the move".into()));
             }
         }
-        let is_own =
-            |it: &Instance| it.reservation.as_ref().is_some_and(|own| transfer.includes(own));
+        let is_own = |it: Place<'_>| it.labels.is_some_and(|own| transfer.includes(own));
         let volumes =
             take_space((state, self.host.view()), transfer, &agent, &mut available(&agent))
                 .ok_or_else(|| {
@@ -127,11 +126,13 @@ impl Step<'_> {
     }
 
     /// Lets restored instances start although their backup is older than some of their volumes, which are created again.
-    fn adopt_incomplete(&mut self, is_restored: impl Fn(&Instance) -> bool) {
+    fn adopt_incomplete(&mut self, is_restored: impl Fn(Place<'_>) -> bool) {
         let (cluster, mut events) = (self.host.view().cluster, Vec::new());
         for service in self.scheduler.state.services.values() {
             let instances = service.instances.values();
-            for it in instances.filter(|it| is_restored(it) && is_lost(cluster, service, it)) {
+            for it in
+                instances.filter(|it| is_restored(it.place()) && is_lost(cluster, service, it))
+            {
                 let instance = Arc::new(Instance { is_adopted: true, ..Instance::clone(it) });
                 events.push(Event::InstanceAdopted { service: service.id.clone(), instance });
             }

@@ -5,7 +5,7 @@ use task_preparation::replica::Unclaimed;
 
 use super::Step;
 use super::replicas::VOLUME_SIZE;
-use crate::model::{Instance, Needs, VolumeOwner, VolumeRecord, Workload};
+use crate::model::{Needs, VolumeOwner, VolumeRecord, Workload};
 use crate::services::volume_owner;
 use crate::volumes::anonymous::parse_id;
 
@@ -28,11 +28,11 @@ impl Step<'_> {
         let author = defined.and_then(|it| it.current.author.clone());
         let owner = volume_owner(state, &group).or(author);
         let needs = self.volume_needs(&Needs::of_role(role.into()), name, VOLUME_SIZE);
-        let place = Instance::new(replica, agent, Time(0), Time(0));
+        let own = (VolumeOwner::Group, &group);
         // As after a restore, the service takes it up unless the successor has data too.
         let record = VolumeRecord {
             is_found: defined.is_some(),
-            ..VolumeRecord::new(VolumeOwner::Group, &group, owner.as_ref(), &needs, &place)
+            ..VolumeRecord::new(own, owner.as_ref(), &needs, (replica, agent), Time(0))
         };
         self.create_volume(record, &needs)?;
         self.scheduler.agenda.workloads.insert(Workload::Service(service));

@@ -186,6 +186,6 @@ impl Step<'_> {
         };
         let mut others = service.instances.values().filter(|it| !is_discarded(view, service, it));
         state.restored_at.is_some_and(|it| service.current.at < it)
-            && others.all(|it| it.index != retained.instance.index)
+            && others.all(|it| it.index != retained.index)
     }
 }

@@ -188,7 +188,7 @@ impl State {
                 self.remove_instance(service, *instance)?;
             }
             Event::VolumesRetained { retained } => {
-                self.retained.insert(retained.instance.id, retained.clone());
+                self.retained.insert(retained.id, retained.clone());
             }
             Event::VolumeCopyReported { instance, volume, agent, generation } => {
                 let volumes = self.generations.entry(*instance).or_default();

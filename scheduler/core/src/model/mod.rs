@@ -87,4 +87,4 @@ pub use task_slots::{Accounting, Usage};
 pub use trail::Trail;
 pub use trial::{Evidence, Responses, ServerErrors, Trial};
 pub use usage::UsageTotals;
-pub use volume_record::{Mismatch, VolumeOwner, VolumeRecord};
+pub use volume_record::{LastLaunch, Mismatch, Place, VolumeOwner, VolumeRecord};

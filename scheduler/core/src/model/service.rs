@@ -449,7 +449,7 @@ impl Instance {
 
     /// Returns whether no copy of its volumes on any host is valid.
     pub(crate) fn awaits_restore(&self) -> bool {
-        self.home.as_deref() == Some("")
+        self.place().awaits_restore()
     }
 
     /// Returns whether its successor with `version` needs the data in its anonymous volumes.

@@ -23,7 +23,7 @@ use super::receipt::Receipts;
 use super::service::{Instance, Service, StopCause};
 use super::spec::Spec;
 use super::takeover::Takeover;
-use super::volume_record::{VolumeOwner, VolumeRecord};
+use super::volume_record::VolumeRecord;
 
 /// The number of ended deployments whose outcome is retained.
 pub const FINISHED_DEPLOYMENTS_MAX: usize = 1000;
@@ -212,7 +212,7 @@ impl State {
         Some(VolumeRecord {
             is_discarded: instance.is_stopped_for(StopCause::Wiped)
                 || service.is_removed && !service.keeps_volumes,
-            ..VolumeRecord::new(VolumeOwner::Instance, &service.id, principal, needs, instance)
+            ..VolumeRecord::of_instance(&service.id, principal, needs, instance)
         })
     }
 

@@ -2,62 +2,123 @@
 
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
-use statemachine::{Principal, Role};
+use bytes::Bytes;
+use statemachine::{AgentId, Principal, Role, TaskId, Time};
 
-use super::id::Path;
+use super::id::{Path, Uuid};
 use super::needs::Needs;
-use super::service::Instance;
-use crate::template::{VolumeKind, is_default};
+use super::placement::Criterion;
+use super::readiness::ClosedPorts;
+use super::replica::Replica;
+use super::service::{Instance, Silence, Stopping};
+use crate::template::VolumeKind;
 
-/// The volumes of one reservation.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The volumes of one reservation. The module `stored` has its stored form.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VolumeRecord {
+    /// Identifies the reservation. An instance or a replica has the id of its reservation.
+    pub id: Uuid,
+    pub owner: VolumeOwner,
     /// The id of the service or group.
     pub service: Path,
-    #[serde(rename = "owner")]
+    /// The index of the instance that has or had them.
+    pub index: Option<u32>,
     pub principal: Option<Principal>,
     pub role: Role,
     /// The names of the volumes.
     pub volumes: Vec<Arc<str>>,
-    /// The id, agent and labels of the reservation, as an instance without tasks.
-    pub instance: Instance,
+    /// What a group volume is for.
+    pub kind: Option<VolumeKind>,
+    /// What a group volume stands for, from the definition that created it.
+    pub origin: Option<String>,
+    /// The agent that has them, or that had them last.
+    pub agent: AgentId,
+    /// The encoded labels of the reservation, once it exists.
+    pub labels: Option<Bytes>,
+    /// See [`Place::home`].
+    pub home: Option<Arc<str>>,
+    /// When a group volume was created, or an instance last launched.
+    pub since: Time,
     /// Whether they were found on an agent. Such volumes keep the rest of their reservation.
     pub is_found: bool,
     /// Whether an operator requested their destruction.
     pub is_discarded: bool,
-    #[serde(rename = "is_group", default, skip_serializing_if = "is_default")]
-    pub owner: VolumeOwner,
-    /// What a group volume stands for, from the definition that created it.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub origin: Option<String>,
-    /// What a group volume is for.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub kind: Option<VolumeKind>,
+    pub last_launch: LastLaunch,
 }
 
-/// What volumes belong to. The stored form is whether that is a group.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "bool", into = "bool")]
+/// What volumes belong to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VolumeOwner {
     /// An instance of the service. Its record is derived from the instance, and never stored.
     Instance,
     /// The service, which takes them up when it needs another instance.
-    #[default]
     Service,
     /// The group, whose services and jobs mount them by name.
     Group,
 }
 
-impl From<bool> for VolumeOwner {
-    fn from(is_group: bool) -> Self {
-        if is_group { Self::Group } else { Self::Service }
+/// What the instance that takes up retained volumes continues with. The fields are those of [`Instance`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LastLaunch {
+    pub incarnation: u32,
+    version: Time,
+    ports: Vec<u16>,
+    silence: Option<Silence>,
+    stopping: Option<Stopping>,
+    is_adopted: bool,
+    network_of: Option<TaskId>,
+    replica: Option<Replica>,
+    is_gated: bool,
+    grounds: Vec<Criterion>,
+    closed_ports: Option<Arc<ClosedPorts>>,
+}
+
+/// Where the volumes of one reservation are, whatever they belong to.
+#[derive(Clone, Copy, Debug)]
+pub struct Place<'a> {
+    pub id: Uuid,
+    pub index: Option<u32>,
+    pub agent: AgentId,
+    pub labels: Option<&'a Bytes>,
+    /// The host that they were last moved or restored to. Copies on other hosts are outdated, and all are if it is empty.
+    pub home: Option<&'a Arc<str>>,
+}
+
+impl Place<'_> {
+    /// Returns whether no copy on any host is valid.
+    pub fn awaits_restore(self) -> bool {
+        self.home.is_some_and(|home| home.is_empty())
     }
 }
 
-impl From<VolumeOwner> for bool {
-    fn from(owner: VolumeOwner) -> Self {
-        owner == VolumeOwner::Group
+impl Instance {
+    /// Returns where its own volumes are.
+    pub fn place(&self) -> Place<'_> {
+        let (labels, home) = (self.reservation.as_ref(), self.home.as_ref());
+        Place { id: self.id, index: self.index, agent: self.agent, labels, home }
+    }
+}
+
+impl LastLaunch {
+    /// Describes an instance of which only the number of launches is known.
+    pub(crate) fn counted(incarnation: u32) -> Self {
+        Self { incarnation, ..Self::default() }
+    }
+
+    pub(crate) fn of(instance: &Instance) -> Self {
+        Self {
+            incarnation: instance.incarnation,
+            version: instance.version,
+            ports: instance.ports.clone(),
+            silence: instance.silence,
+            stopping: instance.stopping,
+            is_adopted: instance.is_adopted,
+            network_of: instance.network_of.clone(),
+            replica: instance.replica,
+            is_gated: instance.is_gated,
+            grounds: instance.grounds.clone(),
+            closed_ports: instance.closed_ports.clone(),
+        }
     }
 }
 
@@ -73,25 +134,87 @@ pub enum Mismatch {
 }
 
 impl VolumeRecord {
-    /// Describes the volumes of `needs` in the reservation of an instance.
+    /// Describes the volumes of `needs` in a new reservation on an agent.
     pub(crate) fn new(
-        owner: VolumeOwner,
+        (owner, service): (VolumeOwner, &Path),
+        principal: Option<&Principal>,
+        needs: &Needs,
+        (id, agent): (Uuid, AgentId),
+        since: Time,
+    ) -> Self {
+        Self {
+            id,
+            owner,
+            service: service.clone(),
+            index: None,
+            principal: principal.cloned(),
+            role: needs.role.clone(),
+            volumes: needs.volumes.iter().map(|volume| volume.name.clone()).collect(),
+            kind: None,
+            origin: None,
+            agent,
+            labels: None,
+            home: None,
+            since,
+            is_found: false,
+            is_discarded: false,
+            last_launch: LastLaunch::counted(1),
+        }
+    }
+
+    /// Describes the volumes of `needs` in the reservation of an instance.
+    pub(crate) fn of_instance(
         service: &Path,
         principal: Option<&Principal>,
         needs: &Needs,
         instance: &Instance,
     ) -> Self {
+        let place = (instance.id, instance.agent);
         Self {
-            service: service.clone(),
-            principal: principal.cloned(),
-            role: needs.role.clone(),
-            volumes: needs.volumes.iter().map(|volume| volume.name.clone()).collect(),
-            instance: Instance { tasks: Vec::new(), ready_at: None, ..instance.clone() },
-            is_found: false,
-            is_discarded: false,
-            owner,
-            origin: None,
-            kind: None,
+            index: instance.index,
+            labels: instance.reservation.clone(),
+            home: instance.home.clone(),
+            last_launch: LastLaunch::of(instance),
+            ..Self::new(
+                (VolumeOwner::Instance, service),
+                principal,
+                needs,
+                place,
+                instance.launched_at,
+            )
+        }
+    }
+
+    /// Returns where the volumes are.
+    pub fn place(&self) -> Place<'_> {
+        let (labels, home) = (self.labels.as_ref(), self.home.as_ref());
+        Place { id: self.id, index: self.index, agent: self.agent, labels, home }
+    }
+
+    /// Returns the record with another agent and home.
+    pub(crate) fn moved(&self, agent: AgentId, home: Option<Arc<str>>) -> Self {
+        let last_launch = LastLaunch { silence: None, ..self.last_launch.clone() };
+        Self { agent, home, last_launch, ..self.clone() }
+    }
+
+    /// Returns the stopped instance that has the volumes.
+    pub(crate) fn to_instance(&self) -> Instance {
+        let last = self.last_launch.clone();
+        Instance {
+            incarnation: last.incarnation,
+            ports: last.ports,
+            silence: last.silence,
+            stopping: last.stopping,
+            is_adopted: last.is_adopted,
+            network_of: last.network_of,
+            replica: last.replica,
+            is_gated: last.is_gated,
+            grounds: last.grounds,
+            closed_ports: last.closed_ports,
+            reservation: self.labels.clone(),
+            index: self.index,
+            home: self.home.clone(),
+            ..Instance::new(self.id, self.agent, last.version, self.since)
         }
     }
 

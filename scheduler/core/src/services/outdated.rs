@@ -39,9 +39,9 @@ pub(super) fn copy_hold(
     view: View<'_>,
     (service, instance): (&Service, &Instance),
 ) -> Option<DataHold> {
-    let own = instance.reservation.as_ref().map(|_| instance);
+    let own = instance.reservation.as_ref().map(|_| instance.place());
     let replica = instance.replica.filter(|_| instance.passes_data_to(&service.current));
-    let anonymous = replica.and_then(|it| state.retained.get(&it.id)).map(|it| &it.instance);
+    let anonymous = replica.and_then(|it| state.retained.get(&it.id)).map(|it| it.place());
     own.into_iter()
         .chain(anonymous)
         .find_map(|it| newest::hold(state, view, it))
@@ -52,7 +52,7 @@ pub(super) fn copy_hold(
 pub fn backup_hold(state: &State, view: View<'_>, unit: &Unit, agent: AgentId) -> Option<DataHold> {
     let places = unit.parts.iter().filter(|it| it.agent == Some(agent)).filter_map(|it| it.id);
     let mut records = places.filter_map(|id| state.volumes_of(id));
-    if let Some(hold) = records.find_map(|it| newest::hold(state, view, &it.instance)) {
+    if let Some(hold) = records.find_map(|it| newest::hold(state, view, it.place())) {
         return Some(DataHold::Stale(hold));
     }
     state.restored_at.filter(|_| !crate::planted("OutdatedCopySaved"))?;

@@ -35,23 +35,22 @@ pub(super) fn wipe(
 /// Makes the outdated copies of a service's or a group's volumes the newest.
 pub(super) fn accept(state: &State, id: &Path) -> Result<Vec<Event>, Rejection> {
     let retained = state.retained.values().filter(|it| it.service == *id);
-    let mut reservations: BTreeSet<Uuid> = retained.map(|it| it.instance.id).collect();
+    let mut reservations: BTreeSet<Uuid> = retained.map(|it| it.id).collect();
     if let Some(service) = state.services.get(id) {
         let shared = group_records(state, &service.current.spec.template);
-        reservations
-            .extend(service.instances.keys().copied().chain(shared.map(|it| it.instance.id)));
+        reservations.extend(service.instances.keys().copied().chain(shared.map(|it| it.id)));
         reservations.extend(service.replicas().map(|(_, replica)| replica.id));
     }
     let mut events = Vec::new();
     for record in reservations.into_iter().filter_map(|it| state.volumes_of(it)) {
-        let (instance, labels) = (record.instance.id, record.instance.reservation.as_deref());
+        let (instance, labels) = (record.id, record.labels.as_deref());
         if labels.is_some_and(|it| state.platform.backups.holds(it)) {
             return Err(Rejection::Conflict(format!(
                 "a volume of {id} is being moved or restored"
             )));
         }
         let known = state.generations.get(&instance).into_iter().flatten();
-        let outdated = known.filter(|(_, it)| it.outdated_on(record.instance.agent).is_some());
+        let outdated = known.filter(|(_, it)| it.outdated_on(record.agent).is_some());
         events.extend(outdated.map(|(volume, _)| Event::VolumeCopyAccepted {
             service: record.service.clone(),
             instance,

@@ -4,11 +4,13 @@
 //!   master computes the same state, and `replay verify` still agrees with old snapshots.
 //! - `record_jobs` recognizes the jobs that a new leader replaces with the records of projects.
 //! - `retranslation` keeps an unchanged Compose file from counting as a change after an upgrade.
+//! - `volume_record` converts the form in which every release stores such a record.
 
 mod causes;
 mod origin;
 mod record_jobs;
 mod retranslation;
+mod volume_record;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 

@@ -179,7 +179,7 @@ fn a_launch_requires_the_newest_generation_before_its_agent_has_reported() {
     let mut site = Site::new(running(database(1, 100)));
     site.save();
     let instance = site.harness.instances("a/db").remove(0);
-    let found = required(site.harness.state(), [&*instance].into_iter());
+    let found = required(site.harness.state(), [instance.place()].into_iter());
     assert_eq!(found.into_values().collect::<Vec<_>>(), [2]);
 }
 

@@ -240,7 +240,7 @@ fn data_that_a_returning_host_reports_is_listed_and_displaces_an_empty_successor
             let ids: Vec<_> = settle(&mut harness).iter().map(|(_, it)| it.id).collect();
             assert_eq!(ids, [if has_own_data { successor.id } else { old.id }]);
             assert_eq!(harness.state().retained.len(), 1 + usize::from(has_own_data));
-            assert_eq!(harness.state().retained[&old.id].instance.agent, home);
+            assert_eq!(harness.state().retained[&old.id].agent, home);
         }
     }
 }

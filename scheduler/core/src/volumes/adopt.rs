@@ -24,7 +24,7 @@ pub(crate) fn kept_launch_count(state: &State, event: &Event) -> Option<Event> {
             state.services.get(service)?.instances.get(instance)?.incarnation
         }
         Event::ReservationReleased { instance } => {
-            state.retained.get(instance)?.instance.incarnation
+            state.retained.get(instance)?.last_launch.incarnation
         }
         _ => return None,
     };
@@ -34,13 +34,8 @@ pub(crate) fn kept_launch_count(state: &State, event: &Event) -> Option<Event> {
 /// Returns the events that remove a stateful instance and keep its volumes.
 pub(crate) fn retention(service: &Service, instance: &Instance) -> [Event; 2] {
     let needs = &service.version_of(instance).spec.needs;
-    let retained = VolumeRecord::new(
-        VolumeOwner::Service,
-        &service.id,
-        service.owner.as_ref(),
-        needs,
-        instance,
-    );
+    let own = VolumeRecord::of_instance(&service.id, service.owner.as_ref(), needs, instance);
+    let retained = VolumeRecord { owner: VolumeOwner::Service, ..own };
     [
         Event::InstanceDetached { service: service.id.clone(), instance: instance.id },
         Event::VolumesRetained { retained: Arc::new(retained) },
@@ -134,11 +129,11 @@ fn take_up(
         it.is_for(&service.id) && it.mismatch(&target.spec.needs, service.owner.as_ref()).is_none()
     };
     let is_used = |it: &Instance| locate(cluster, it).is_some_and(Holding::is_used);
-    let mut candidates: Vec<&Instance> =
-        state.retained.values().filter(suits).map(|it| &it.instance).collect();
+    let mut candidates: Vec<Instance> =
+        state.retained.values().filter(suits).map(|it| it.to_instance()).collect();
     candidates
         .sort_by_cached_key(|it| (!is_used(it), it.is_stopped_for(StopCause::Surplus), it.index));
-    for candidate in candidates.into_iter().filter(|_| !crate::planted("FoundVolumesIgnored")) {
+    for candidate in candidates.iter().filter(|_| !crate::planted("FoundVolumesIgnored")) {
         let mut instances = service.instances.values();
         match instances.find(|it| it.index.is_some() && it.index == candidate.index) {
             None if service.instances.len() < desired as usize => {

@@ -3,7 +3,7 @@
 use statemachine::AgentId;
 use task_preparation::replica::{ReplicaLaunch, ReplicaStatus};
 
-use super::holding::locate;
+use super::holding::locate_at;
 use super::name::{group_volume_id, instance_of_volume};
 use crate::model::{
     Instance, Path, Replica, Service, Spec, State, Uuid, VolumeOwner, VolumeRecord,
@@ -12,7 +12,7 @@ use crate::model::{
 /// Returns the service and the number of the replica that a volume was created for.
 pub(crate) fn origin(record: &VolumeRecord) -> Option<(Path, u32)> {
     let name = record.volumes.first().filter(|_| record.owner == VolumeOwner::Group)?;
-    Replica::of_volume(&record.service, record.instance.id, name)
+    Replica::of_volume(&record.service, record.id, name)
 }
 
 /// Parses the persistence id of a replica's volume into the service, the replica and the volume's name.
@@ -28,7 +28,7 @@ pub(crate) fn user<'a>(
     record: &VolumeRecord,
 ) -> Option<(&'a Service, &'a Instance)> {
     let service: &Service = state.services.get(&origin(record)?.0)?;
-    let (instance, _) = service.replicas().find(|(_, it)| it.id == record.instance.id)?;
+    let (instance, _) = service.replicas().find(|(_, it)| it.id == record.id)?;
     Some((service, instance))
 }
 
@@ -39,7 +39,7 @@ pub(crate) fn home(
     instance: &Instance,
 ) -> Option<AgentId> {
     match state.retained.get(&instance.replica?.id) {
-        Some(record) => locate(cluster, &record.instance).map(|holding| holding.agent.id),
+        Some(record) => locate_at(cluster, record.place()).map(|holding| holding.agent.id),
         None => Some(instance.agent),
     }
 }

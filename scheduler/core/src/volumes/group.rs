@@ -9,7 +9,7 @@ use statemachine::resources::{Resource, Scalar};
 use statemachine::task::Task;
 
 use super::anonymous;
-use super::holding::locate;
+use super::holding::locate_at;
 use super::name::{instance_of_volume, is_group_volume};
 use super::restore::{CreationHold, UNCONFIRMED, creation_hold};
 use crate::host::View;
@@ -106,7 +106,7 @@ fn mounts(spec: &Spec, volume: &VolumeRecord) -> bool {
 pub(crate) fn is_wanted(state: &State, volume: &VolumeRecord) -> bool {
     let is_shadowed = || {
         let mut mounted = volume.volumes.iter().filter_map(|it| find(state, &volume.service, it));
-        mounted.any(|it| it.instance.id != volume.instance.id)
+        mounted.any(|it| it.id != volume.id)
     };
     users(state, &volume.service).iter().any(|(_, spec, _)| mounts(spec, volume)) && !is_shadowed()
         || anonymous::user(state, volume).is_some_and(|(service, _)| !service.is_removed)
@@ -117,7 +117,7 @@ pub(crate) fn writers(state: &State, volume: &VolumeRecord) -> Vec<(Workload, bo
     if let Some((service, _)) = anonymous::user(state, volume).filter(|(_, it)| !it.is_stopped()) {
         return vec![(Workload::Service(service.id.clone()), service.is_removed)];
     }
-    let agent = volume.instance.agent;
+    let agent = volume.agent;
     let services = services(state, &volume.service).filter(|service| {
         let mut there = service.instances.values().filter(|it| it.agent == agent);
         there.any(|it| !it.is_stopped() && mounts(&service.version_of(it).spec, volume))
@@ -135,7 +135,7 @@ pub(crate) fn writers(state: &State, volume: &VolumeRecord) -> Vec<(Workload, bo
 pub(crate) fn former_writer(state: &State, own: &Service, template: &Template) -> Option<AgentId> {
     let group = group_of(template)?;
     template.group_volumes().filter(|volume| volume.exclusive).find_map(|volume| {
-        let agent = find(state, &group, &volume.name)?.instance.agent;
+        let agent = find(state, &group, &volume.name)?.agent;
         let keeps = |service: &Service| {
             !service.is_removed && service.current.spec.template.is_exclusive_on(volume)
         };
@@ -155,7 +155,7 @@ pub(crate) fn is_left_behind(state: &State, view: View<'_>, spec: &Spec, task: &
     let Some(group) = group_of(&spec.template) else { return false };
     let has_left = |volume: &GroupVolume| {
         find(state, &group, &volume.name)
-            .is_some_and(|it| it.instance.home.is_some() && it.instance.agent != task.agent)
+            .is_some_and(|it| it.home.is_some() && it.agent != task.agent)
     };
     let agent = view.cluster.agents.get(&task.agent);
     task.kill.is_some()
@@ -210,7 +210,7 @@ fn decide(state: &State, view: View<'_>, group: &Path, spec: &Spec) -> Result<Si
     let mut home: Option<(&Agent, &str)> = None;
     for name in spec.template.group_volumes().map(|it| it.name.as_str()) {
         let Some(volume) = find(state, group, name) else { continue };
-        if volume.instance.reservation.as_ref().is_some_and(|it| state.platform.backups.holds(it)) {
+        if volume.labels.as_ref().is_some_and(|it| state.platform.backups.holds(it)) {
             return Err(format!("the volume '{name}' is being moved or restored"));
         }
         let agent = holder(state, view, (volume, name), &spec.needs)?;
@@ -279,7 +279,7 @@ fn join_replicas(
 
 /// Returns the agent that has a volume, unless it is lost.
 pub(crate) fn agent_of(view: View<'_>, volume: &VolumeRecord) -> Option<AgentId> {
-    locate(view.cluster, &volume.instance).map(|it| it.agent.id)
+    locate_at(view.cluster, volume.place()).map(|it| it.agent.id)
 }
 
 /// Returns the first remedy for a lost volume. It is empty if the copy on the volume's host is invalid.
@@ -303,11 +303,11 @@ fn holder<'a>(
         format!(
             "the volume '{name}' is lost: it was on agent {}; {}run `mesolith service restore {group}`, or \
              start with an empty one after `mesolith service wipe {group} {name}`",
-            view.cluster.agent_text(volume.instance.agent),
-            restart_remedy(volume.instance.awaits_restore())
+            view.cluster.agent_text(volume.agent),
+            restart_remedy(volume.place().awaits_restore())
         )
     })?;
-    if let Some(hold) = super::newest::hold(state, view, &volume.instance) {
+    if let Some(hold) = super::newest::hold(state, view, volume.place()) {
         return Err(format!("cannot mount '{name}': {}", hold.describe(view, group.as_str())));
     }
     // A namespace owns what is below it, even from before it existed.

@@ -9,7 +9,7 @@ use statemachine::resources::{Resource, Resources};
 use statemachine::task::Task;
 use statemachine::{AgentId, Time};
 
-use crate::model::{Instance, Needs, Service};
+use crate::model::{Instance, Needs, Place, Service};
 use crate::placement::{match_volumes, reserved_by};
 
 /// One instance's reservation on one agent. It has at least one volume.
@@ -53,13 +53,21 @@ impl<'a> Holding<'a> {
     }
 }
 
-/// Returns the reservation of an instance. An agent keeps its volumes when it registers under a new id.
+/// Returns the reservation of an instance.
 pub(crate) fn locate<'a>(
     cluster: &'a statemachine::State,
     instance: &'a Instance,
 ) -> Option<Holding<'a>> {
-    let labels = instance.reservation.as_ref().filter(|_| !instance.awaits_restore())?;
-    let recorded = cluster.agents.get(&instance.agent).and_then(|it| Holding::on(it, labels));
+    locate_at(cluster, instance.place())
+}
+
+/// Returns the reservation with the volumes of a place. An agent keeps its volumes when it registers under a new id.
+pub(crate) fn locate_at<'a>(
+    cluster: &'a statemachine::State,
+    place: Place<'a>,
+) -> Option<Holding<'a>> {
+    let labels = place.labels.filter(|_| !place.awaits_restore())?;
+    let recorded = cluster.agents.get(&place.agent).and_then(|it| Holding::on(it, labels));
     if recorded.is_some_and(|it| it.agent.connection.is_connected()) {
         return recorded;
     }
@@ -67,7 +75,7 @@ pub(crate) fn locate<'a>(
     let later = cluster.agents.range(first..).rev().map(|(_, it)| it);
     // The record of a former id still lists the volumes that a later one has lost.
     let later = later
-        .filter(|it| it.connection.is_connected() || recorded.is_none() && it.id > instance.agent);
+        .filter(|it| it.connection.is_connected() || recorded.is_none() && it.id > place.agent);
     let succeeds = |it: &Holding<'_>| {
         recorded.is_none_or(|Holding { agent: former, .. }| {
             // A transfer in a lost history may have left an empty copy.
@@ -77,7 +85,7 @@ pub(crate) fn locate<'a>(
         })
     };
     let later = later.filter(|it| {
-        instance.home.as_ref().is_none_or(|home| *home == it.description.hostname)
+        place.home.is_none_or(|home| *home == it.description.hostname)
             || crate::planted("FormerCopyAdopted")
     });
     later.filter_map(|it| Holding::on(it, labels)).find(succeeds).or(recorded)

@@ -7,12 +7,12 @@ use statemachine::task::Task;
 use statemachine::{AgentId, Principal, Role};
 
 use super::group::{is_wanted, writers};
-use super::holding::{locate, lost_volumes};
+use super::holding::{locate, locate_at, lost_volumes};
 use super::name::instance_of_task;
 use super::restore::former_frameworks;
 use crate::host::View;
 use crate::model::{
-    Instance, Needs, Path, Service, State, StopCause, Uuid, VolumeOwner, VolumeRecord, Workload,
+    Instance, Needs, Path, Service, State, Uuid, VolumeOwner, VolumeRecord, Workload,
 };
 use crate::placement::{match_volumes, size, volume_name};
 use crate::template::VolumeKind;
@@ -115,17 +115,13 @@ fn collect<'a>(
     for service in services.filter(|it| it.current.spec.needs.is_stateful()) {
         for instance in service.instances.values() {
             let needs = &service.version_of(instance).spec.needs;
-            let principal = service.owner.as_ref();
-            let mut record =
-                VolumeRecord::new(VolumeOwner::Instance, &service.id, principal, needs, instance);
-            record.is_discarded = instance.is_stopped_for(StopCause::Wiped)
-                || service.is_removed && !service.keeps_volumes;
+            let Some(record) = state.volumes_of(instance.id) else { continue };
             let lost = lost_volumes(cluster, needs, instance);
             listed.extend(describe(state, cluster, &record, &lost));
         }
     }
     for record in retained {
-        let is_lost = !record.is_discarded && locate(cluster, &record.instance).is_none();
+        let is_lost = !record.is_discarded && locate_at(cluster, record.place()).is_none();
         listed.extend(describe(
             state,
             cluster,
@@ -150,9 +146,9 @@ fn describe(
         owner: record.principal.clone(),
         role: record.role.clone(),
         service: record.service.clone(),
-        instance: record.instance.id,
-        index: record.instance.index,
-        agent: record.instance.agent,
+        instance: record.id,
+        index: record.index,
+        agent: record.agent,
         persistence_id: None,
         size: None,
         state: VolumeState::Lost,
@@ -162,9 +158,9 @@ fn describe(
         kind: record.kind,
     };
     let lost = lost.iter().cloned().map(named);
-    let Some(holding) = locate(cluster, &record.instance) else { return lost.collect() };
+    let Some(holding) = locate_at(cluster, record.place()) else { return lost.collect() };
     let is_outdated = |volume: &Resource| {
-        let known = state.generations.get(&record.instance.id).zip(volume.volume_id());
+        let known = state.generations.get(&record.id).zip(volume.volume_id());
         let known = known.and_then(|(all, (_, id))| all.get(id));
         known.is_some_and(|it| it.outdated_on(holding.agent.id).is_some())
             && !state.platform.backups.holds(holding.labels)

@@ -30,7 +30,7 @@ pub(crate) fn member_agents(state: &State, view: View<'_>, template: &Template) 
     });
     let agent = |other: &Template| {
         let record = group_records(state, other).next()?;
-        let labels: &[u8] = record.instance.reservation.as_ref()?;
+        let labels: &[u8] = record.labels.as_ref()?;
         let mut active = state.platform.backups.active().map(|it| it.1);
         let transfer = active.find(|it| it.includes(labels));
         transfer.and_then(|it| it.phase.target()).or_else(|| agent_of(view, record))

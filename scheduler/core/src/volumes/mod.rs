@@ -32,7 +32,7 @@ pub(crate) use adopt::{adoptions, kept_launch_count, retention, strays};
 pub use anonymous::replica_launch;
 pub(crate) use external::is_taken;
 pub use group::{group_volume_on, site};
-pub(crate) use holding::{Holding, free_index, is_lost, locate, lost_history_end};
+pub(crate) use holding::{Holding, free_index, is_lost, locate, locate_at, lost_history_end};
 pub use listing::{Listed, Stray, VolumeState, list, list_of, persistence_ids, stray_tasks};
 pub(crate) use name::{instance_of_task, named_owner, volume_id};
 pub use resize::Lack;

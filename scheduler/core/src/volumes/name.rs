@@ -22,7 +22,7 @@ pub(super) fn persistence_id(
 
 /// Formats the id of one of a record's volumes. That of a group is like `shop.instance-<uuid>#data#group`.
 pub(crate) fn volume_id(record: &VolumeRecord, name: &str) -> Arc<str> {
-    let id = persistence_id(&record.service, record.instance.id, name, record.instance.index);
+    let id = persistence_id(&record.service, record.id, name, record.index);
     if record.owner == VolumeOwner::Group { format!("{id}#{GROUP}").into() } else { id }
 }
 

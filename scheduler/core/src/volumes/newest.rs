@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use statemachine::AgentId;
 
-use super::holding::locate;
+use super::holding::locate_at;
 use super::restore::unreported_copy;
 use crate::host::View;
-use crate::model::{Instance, State, Uuid, VolumeRecord};
+use crate::model::{Place, State, Uuid, VolumeRecord};
 
 /// Why the copy on a volume's agent must not be mounted or backed up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,9 +44,9 @@ impl CopyHold {
 }
 
 /// Returns why the volumes of a reservation must not be used where they are.
-pub(crate) fn hold(state: &State, view: View<'_>, place: &Instance) -> Option<CopyHold> {
+pub(crate) fn hold(state: &State, view: View<'_>, place: Place<'_>) -> Option<CopyHold> {
     let volumes = state.generations.get(&place.id)?;
-    let holding = locate(view.cluster, place)?;
+    let holding = locate_at(view.cluster, place)?;
     if state.platform.backups.holds(holding.labels) || crate::planted("OlderCopyStarted") {
         return None;
     }
@@ -60,7 +60,7 @@ pub(crate) fn hold(state: &State, view: View<'_>, place: &Instance) -> Option<Co
 /// Returns the generations that a launch requires of its volumes. Its agent may not have reported them since it started.
 pub(crate) fn required<'a>(
     state: &State,
-    places: impl Iterator<Item = &'a Instance>,
+    places: impl Iterator<Item = Place<'a>>,
 ) -> BTreeMap<String, u64> {
     let known = places.filter_map(|it| state.generations.get(&it.id)).flatten();
     let required = known.map(|(id, it)| (id.to_string(), it.required()));
@@ -74,7 +74,7 @@ pub fn outdated(state: &State, view: View<'_>) -> Vec<(VolumeRecord, CopyHold)> 
     };
     let records = state.generations.keys().filter(has_older).filter_map(|id| state.volumes_of(*id));
     let held = records.filter(|it| !it.is_discarded).filter_map(|record| {
-        let hold = hold(state, view, &record.instance)?;
+        let hold = hold(state, view, record.place())?;
         matches!(hold, CopyHold::Outdated { .. }).then_some((record, hold))
     });
     held.collect()

@@ -11,7 +11,7 @@ use statemachine::resources::Resource;
 use statemachine::{AgentId, Time};
 
 use super::group::writers;
-use super::holding::{locate, lost_history_end};
+use super::holding::{locate_at, lost_history_end};
 use super::matching::{Pairs, is_present, newest};
 use super::targets::{choose_target, silent_agents};
 use super::units::{Part, Purpose, Unit, owners};
@@ -171,9 +171,8 @@ pub(super) fn running_job(
     transfer: &Transfer,
 ) -> Option<Workload> {
     let is_own = |labels: &Bytes| transfer.includes(labels);
-    let records =
-        state.retained.values().filter(|it| it.instance.reservation.as_ref().is_some_and(is_own));
-    let connected = records.filter(|it| is_awaited((state, cluster), transfer, it.instance.agent));
+    let records = state.retained.values().filter(|it| it.labels.as_ref().is_some_and(is_own));
+    let connected = records.filter(|it| is_awaited((state, cluster), transfer, it.agent));
     connected
         .flat_map(|it| writers(state, it))
         .map(|it| it.0)
@@ -213,7 +212,7 @@ pub(crate) fn former_copies(
 ) -> BTreeMap<(AgentId, Bytes), Vec<Resource>> {
     let located = owners(state)
         .filter(|(_, it, _)| it.home.is_some() || state.restored_at.is_some())
-        .filter_map(|(_, it, _)| Some((locate(cluster, it)?, it.home.is_some())));
+        .filter_map(|(_, it, _)| Some((locate_at(cluster, it)?, it.home.is_some())));
     let holders: BTreeMap<&Bytes, (&Agent, bool)> = located
         .filter(|(it, _)| !state.platform.backups.holds(it.labels))
         .filter(|(it, _)| state.restored_at.is_none_or(|at| !it.agent.is_absent_since(at)))

@@ -8,9 +8,9 @@ use platform_state::backups::{Volume, is_any_under};
 use statemachine::AgentId;
 use statemachine::resources::Resource;
 
-use super::holding::locate;
+use super::holding::locate_at;
 use super::users::{group_records, reservations};
-use crate::model::{Instance, Path, Spec, State, StopCause, Uuid, VolumeOwner, Workload};
+use crate::model::{Path, Place, Spec, State, StopCause, Uuid, VolumeOwner, Workload};
 use crate::placement::{reserved_by, size, volume_name};
 use crate::template::VolumeKind;
 
@@ -169,14 +169,14 @@ impl Unit {
 }
 
 /// Iterates over everything that has a reservation and is not given up, with its owner and the names of its volumes.
-pub(crate) fn owners(state: &State) -> impl Iterator<Item = (&Path, &Instance, Vec<Arc<str>>)> {
+pub(crate) fn owners(state: &State) -> impl Iterator<Item = (&Path, Place<'_>, Vec<Arc<str>>)> {
     let services = state.services.values().filter(|it| it.current.spec.needs.is_stateful());
     let instances = services.flat_map(|service| {
         let kept = service.instances.values().filter(|it| !it.is_stopped_for(StopCause::Wiped));
         kept.map(|it| {
             (
                 &service.id,
-                &**it,
+                it.place(),
                 service
                     .version_of(it)
                     .spec
@@ -189,30 +189,30 @@ pub(crate) fn owners(state: &State) -> impl Iterator<Item = (&Path, &Instance, V
         })
     });
     let records = state.retained.values().filter(|it| !it.is_discarded);
-    instances.chain(records.map(|it| (&it.service, &it.instance, it.volumes.clone())))
+    instances.chain(records.map(|it| (&it.service, it.place(), it.volumes.clone())))
 }
 
 /// Lists all units. The volumes of other frameworks form one for each agent and role.
 pub fn units(state: &State, cluster: &statemachine::State) -> Vec<Unit> {
     let mut builder = Builder::default();
-    for (owner, instance, names) in owners(state) {
-        let Some(labels) = instance.reservation.clone() else { continue };
-        let holding = locate(cluster, instance);
+    for (owner, place, names) in owners(state) {
+        let Some(labels) = place.labels.cloned() else { continue };
+        let holding = locate_at(cluster, place);
         let (agent, resources) = (
             holding.map(|it| it.agent.id),
             holding.into_iter().flat_map(super::Holding::volumes).cloned().collect(),
         );
         let mut part = Part {
-            id: Some(instance.id),
+            id: Some(place.id),
             labels: labels.clone(),
             owner: owner.as_str().into(),
-            index: instance.index,
+            index: place.index,
             names,
             agent,
             resources,
             ..Part::default()
         };
-        part.purpose = purpose(state, (owner, instance), &part);
+        part.purpose = purpose(state, (owner, place.id), &part);
         builder.positions.insert(labels, builder.units.len());
         builder.units.push(Unit { parts: vec![part], ..Unit::default() });
     }
@@ -220,9 +220,7 @@ pub fn units(state: &State, cluster: &statemachine::State) -> Vec<Unit> {
         return of_frameworks(state, cluster, &builder.positions).collect();
     }
     let labels_of = |spec: &'_ Spec| -> Vec<Bytes> {
-        group_records(state, &spec.template)
-            .filter_map(|it| it.instance.reservation.clone())
-            .collect()
+        group_records(state, &spec.template).filter_map(|it| it.labels.clone()).collect()
     };
     for service in state.services.values() {
         let (user, spec) = (Workload::Service(service.id.clone()), &service.current.spec);
@@ -252,10 +250,9 @@ pub fn units(state: &State, cluster: &statemachine::State) -> Vec<Unit> {
     builder.units
 }
 
-fn purpose(state: &State, (owner, instance): (&Path, &Instance), part: &Part) -> Purpose {
+fn purpose(state: &State, (owner, id): (&Path, Uuid), part: &Part) -> Purpose {
     let [name] = &part.names[..] else { return Purpose::Data };
-    let Some(record) = state.retained.get(&instance.id).filter(|it| it.owner == VolumeOwner::Group)
-    else {
+    let Some(record) = state.retained.get(&id).filter(|it| it.owner == VolumeOwner::Group) else {
         let defined = || Some(state.services.get(owner)?.current.spec.needs.volumes.first()?.size);
         let megabytes = part.resources.first().map(size).or_else(defined);
         let is_anchor = megabytes.is_some_and(|it| VolumeKind::anchors_instance(name, it.to_f64()));

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::group::{find, group_of};
-use crate::model::{Instance, Service, State, VolumeRecord};
+use crate::model::{Instance, Place, Service, State, VolumeRecord};
 use crate::template::Template;
 
 /// Iterates over the existing group volumes of a template.
@@ -20,12 +20,12 @@ pub(crate) fn mounted<'a>(
     state: &'a State,
     service: &'a Service,
     instance: &'a Instance,
-) -> impl Iterator<Item = &'a Instance> {
+) -> impl Iterator<Item = Place<'a>> {
     let anonymous = instance.replica.and_then(|it| state.retained.get(&it.id)).map(AsRef::as_ref);
     let records =
         group_records(state, &service.version_of(instance).spec.template).chain(anonymous);
-    let own = instance.reservation.as_ref().map(|_| instance);
-    own.into_iter().chain(records.map(|it| &it.instance))
+    let own = instance.reservation.as_ref().map(|_| instance.place());
+    own.into_iter().chain(records.map(VolumeRecord::place))
 }
 
 /// Iterates over the labels of the reservations that an instance has [`mounted`].
@@ -34,7 +34,7 @@ pub(crate) fn reservations<'a>(
     service: &'a Service,
     instance: &'a Instance,
 ) -> impl Iterator<Item = &'a Bytes> {
-    mounted(state, service, instance).filter_map(|it| it.reservation.as_ref())
+    mounted(state, service, instance).filter_map(|it| it.labels)
 }
 
 /// Returns whether a transfer keeps an instance from one of its volumes.

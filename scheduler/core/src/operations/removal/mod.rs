@@ -122,7 +122,7 @@ impl Removal {
             if record.service != *owner || volumes::is_used(state, record) {
                 return Some(format!("the volume {name} is in use again"));
             }
-            let labels = record.instance.reservation.as_ref()?;
+            let labels = record.labels.as_ref()?;
             let (number, _) =
                 state.platform.backups.active().find(|(_, it)| it.includes(labels))?;
             Some(format!("transfer {number} moves or restores the volume {name}"))

@@ -65,7 +65,7 @@ fn claims<'a>(state: &'a State, service: &'a Service) -> BTreeMap<String, &'a By
         claims.extend(kept.filter_map(|own| Some((name(own.index), own.reservation.as_ref()?))));
     } else if is_requested(service) {
         let mut records = group_records(state, &spec.template);
-        let labels = records.find_map(|record| record.instance.reservation.as_ref());
+        let labels = records.find_map(|record| record.labels.as_ref());
         claims.extend(labels.map(|labels| (name(None), labels)));
     }
     for instance in service.instances.values().filter(|own| is_leased(service, own)) {

@@ -6,10 +6,10 @@ use statemachine::Time;
 use statemachine::agent::Agent;
 use task_preparation::volume::{Owner, Record};
 
-use crate::model::{Instance, Path, State, Uuid, VolumeOwner, VolumeRecord};
+use crate::model::{LastLaunch, Path, State, Uuid, VolumeOwner, VolumeRecord};
 use crate::placement::volume_name;
 use crate::volumes::group::find;
-use crate::volumes::holding::{Holding, locate};
+use crate::volumes::holding::{Holding, locate_at};
 use crate::volumes::name::{instance_of_task, instance_of_volume, is_group_volume};
 
 /// Describes every reservation that the scheduler made on an agent, as if it belonged to no instance.
@@ -31,20 +31,22 @@ pub(crate) fn found_on(
         }
         // A volume keeps its id when a service with another name takes it up.
         let user = holding.tasks(cluster).find_map(|it| instance_of_task(&it.key.task));
+        let is_group = volume.volume_id().is_some_and(|(_, id)| is_group_volume(id));
         let retained = VolumeRecord {
             service: user.map_or(created_by, |(service, ..)| service),
             principal: reservation.principal.clone(),
             role: reservation.role.clone(),
             volumes: holding.volumes().map(|it| volume_name(it).into()).collect(),
-            instance: Instance {
-                index,
-                incarnation: state.kept_launch_count.unwrap_or(1),
-                reservation: Some(reservation.labels.clone()),
-                ..Instance::new(id, agent.id, Time(0), Time(0))
-            },
+            id,
+            index,
+            agent: agent.id,
+            labels: Some(reservation.labels.clone()),
+            home: None,
+            since: Time(0),
+            last_launch: LastLaunch::counted(state.kept_launch_count.unwrap_or(1)),
             is_found: true,
             is_discarded: false,
-            owner: volume.volume_id().is_some_and(|(_, id)| is_group_volume(id)).into(),
+            owner: if is_group { VolumeOwner::Group } else { VolumeOwner::Service },
             origin: None,
             kind: None,
         };
@@ -75,10 +77,10 @@ pub(crate) fn destroyed_namesake(
     found: &VolumeRecord,
 ) -> Option<Uuid> {
     let name = found.volumes.first().filter(|_| found.owner == VolumeOwner::Group)?;
-    let known = &find(state, &found.service, name)?.instance;
-    let is_destroyed = known.agent == found.instance.agent
+    let known = find(state, &found.service, name)?.place();
+    let is_destroyed = known.agent == found.agent
         && !known.awaits_restore()
-        && !state.platform.backups.holds(known.reservation.as_ref()?)
-        && locate(cluster, known).is_none();
+        && !state.platform.backups.holds(known.labels?)
+        && locate_at(cluster, known).is_none();
     is_destroyed.then_some(known.id)
 }

@@ -12,9 +12,9 @@ use statemachine::agent::Agent;
 use statemachine::task::Task;
 
 use crate::host::View;
-use crate::model::{Instance, State};
+use crate::model::{Place, State};
 use crate::placement::reserved_by;
-use crate::volumes::holding::{Holding, locate, lost_history_end};
+use crate::volumes::holding::{Holding, locate_at, lost_history_end};
 use crate::volumes::name::{instance_of_task, is_group_volume};
 use crate::volumes::units::{Part, owners, units};
 
@@ -35,13 +35,13 @@ pub(crate) fn newer_copies(state: &State, view: View<'_>, agent: &Agent) -> Newe
     for unit in units(state, view.cluster) {
         let is_used = (unit.parts.iter().flat_map(|it| users(view, agent, it)))
             .any(|it| !it.state.is_terminal() || !crate::planted("EndedWriterIgnored"));
-        for (labels, instance) in
+        for (labels, place) in
             candidates.iter().filter(|it| unit.parts.iter().any(|part| part.labels == it.0))
         {
-            let owner = locate(view.cluster, instance).map(|it| it.agent);
+            let owner = locate_at(view.cluster, *place).map(|it| it.agent);
             match owner.filter(|it| it.id != agent.id) {
                 _ if is_used => copies.labels.push((*labels).clone()),
-                _ if instance.awaits_restore() => {}
+                _ if place.awaits_restore() => {}
                 Some(owner) => copies.awaits_owner |= !owner.connection.is_connected(),
                 None => copies.labels.push((*labels).clone()),
             }
@@ -51,23 +51,19 @@ pub(crate) fn newer_copies(state: &State, view: View<'_>, agent: &Agent) -> Newe
 }
 
 /// Lists the copies that neither a known transfer nor a new id of their owner explains.
-fn candidates<'a>(
-    state: &'a State,
-    view: View<'_>,
-    agent: &Agent,
-) -> Vec<(&'a Bytes, &'a Instance)> {
+fn candidates<'a>(state: &'a State, view: View<'_>, agent: &Agent) -> Vec<(&'a Bytes, Place<'a>)> {
     let position = |it: &Agent| it.adoption.map(|it| it.position);
     let restored_at = lost_history_end(view.cluster, agent);
     let Some(restored_at) = restored_at.filter(|_| agent.connection.is_connected()) else {
         return Vec::new();
     };
-    let reserved = owners(state).filter_map(|(_, it, _)| Some((it.reservation.as_ref()?, it)));
-    let found = reserved.filter(|(labels, instance)| {
+    let reserved = owners(state).filter_map(|(_, it, _)| Some((it.labels?, it)));
+    let found = reserved.filter(|(labels, place)| {
         let is_later = |it: Holding<'_>| position(it.agent) > position(agent);
-        let recorded = view.cluster.agents.get(&instance.agent).map(|it| &it.description.hostname);
+        let recorded = view.cluster.agents.get(&place.agent).map(|it| &it.description.hostname);
         Holding::on(agent, labels).is_some()
-            && instance.home.as_ref().or(recorded) != Some(&agent.description.hostname)
-            && !locate(view.cluster, instance).is_some_and(is_later)
+            && place.home.or(recorded) != Some(&agent.description.hostname)
+            && !locate_at(view.cluster, *place).is_some_and(is_later)
             && !state.platform.backups.may_have_transferred(labels, restored_at)
     });
     found.collect()
