@@ -97,7 +97,7 @@ def rows(seed: int) -> list[Row]:
         live("sequences", "operations-proof"),
         live("data", "backups-proof", "backups-faults", "backups-features", "backups-cost", "backups-mounts", "patroni"),
         live("repository", "backups-repository", "backups-owner", "backups-append-only", "backups-storage", "backups-files", "backups-saved"),
-        live("failover", "volume-failover", "volume-failover-partitions", "lost-failover"),
+        live("failover", "volume-failover", "volume-failover-partitions", "volume-failover-spared", "lost-failover"),
         live("traffic", "network-long", "network-vxlan", "uninterrupted", "ingress-long", "ingress-sites", "grpc"),
         live("batch", "mpi", "snakemake", "shares-long"),
         live("operations", "nodes-recovery", "nodes-hour", "shared-hosts", "volume-disk", "why"),

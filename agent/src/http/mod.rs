@@ -123,7 +123,7 @@ impl Api {
         Self { volumes: Some(host), ..self }
     }
 
-    /// Renews the leases of the agents whose successor it is.
+    /// Serves the requests of other agents about leases.
     pub(crate) fn with_leases(self, leases: Arc<Leases>) -> Self {
         Self { leases: Some(leases), ..self }
     }
@@ -229,11 +229,11 @@ async fn serve_images(api: &Api, request: Request<Incoming>) -> Reply {
 
 /// Serves a request that the ticket of a lease's holder authorizes.
 fn renew_lease(api: &Api, headers: &http::HeaderMap) -> Reply {
-    let Some(epoch) = api.leases.as_ref().and_then(|leases| peer::respond(leases, headers)) else {
+    let Some(own) = api.leases.as_ref().and_then(|leases| peer::respond(leases, headers)) else {
         return reply::text(StatusCode::FORBIDDEN, "This agent does not renew that lease");
     };
     let mut reply = reply::empty();
-    reply.headers_mut().insert(peer::EPOCH_HEADER, epoch.into());
+    reply.headers_mut().extend(own);
     reply
 }
 

@@ -2,6 +2,7 @@
 //!
 //! It depends on neither the checkpoint nor a leader, so it renews while the agent recovers and while the masters are down.
 
+mod departure;
 pub(crate) mod peer;
 
 use std::collections::BTreeMap;
@@ -16,7 +17,7 @@ use agent_shim::lease::{LeaseFile, now_ms};
 use agent_shim::runtime_directory::RuntimeDirectory;
 use durable_file::Writer;
 use protocol::tls::Tls;
-use task_lease::{Duties, Keeper, Orders, Report, Status};
+use task_lease::{Duties, Keeper, Orders, Relayed, Report, Status};
 use tokio::sync::Notify;
 use tokio::task::{JoinSet, spawn_blocking};
 
@@ -33,7 +34,10 @@ pub(crate) struct Leases {
     keeper: Mutex<Keeper>,
     /// The deadline in each file.
     written: Mutex<BTreeMap<String, u64>>,
+    /// Wakes the loop that writes the deadlines and the report.
     changed: Notify,
+    /// Wakes the loop that stores the duties.
+    announced: Notify,
     work_dir: PathBuf,
     runtime_dir: PathBuf,
     tls: Option<Tls>,
@@ -62,6 +66,7 @@ impl Leases {
             keeper: Mutex::new(keeper),
             written: Mutex::default(),
             changed: Notify::new(),
+            announced: Notify::new(),
             work_dir: work_dir.to_owned(),
             runtime_dir,
             tls,
@@ -69,9 +74,17 @@ impl Leases {
     }
 
     /// Decides a holder's request.
-    pub(crate) fn grant(&self, name: &str, epoch: u64, ticket: &str) -> bool {
+    fn grant(&self, (name, epoch, ticket): (&str, u64, &str), is_leaving: bool) -> bool {
         let mut keeper = lock(&self.keeper);
-        keeper.grant(name, epoch, ticket, now_ms())
+        let is_granted = keeper.grant(name, epoch, ticket, now_ms());
+        if is_granted && keeper.note_departure(name, epoch, is_leaving) {
+            self.announced.notify_one();
+        }
+        is_granted
+    }
+
+    fn accept_relay(&self, lease: (&str, u64, &str), granted: Option<u64>) -> Option<Relayed> {
+        lock(&self.keeper).accept_relay(lease, granted)
     }
 
     /// Follows the leader's orders, and renews the leases. Never completes.
@@ -88,8 +101,11 @@ impl Leases {
             if let Err(error) = result {
                 tracing::warn!(%error, "cannot store the leases; keeping the earlier ones");
                 tokio::time::sleep(Duration::from_millis(task_lease::RENEWAL_MS)).await;
-            } else if received.changed().await.is_err() {
-                return std::future::pending().await;
+                continue;
+            }
+            tokio::select! {
+                Ok(()) = received.changed() => {}
+                () = self.announced.notified() => {}
             }
         }
     }
@@ -116,8 +132,19 @@ impl Leases {
         loop {
             let renewals = lock(&self.keeper).renew(now_ms());
             for renewal in renewals {
-                let tls = self.tls.clone();
-                requests.spawn(async move { peer::ask(&renewal, tls).await.map(|()| renewal) });
+                let own = Arc::clone(self);
+                requests.spawn(async move {
+                    let granted = peer::ask(&renewal, own.tls.clone()).await;
+                    granted.map(|()| lock(&own.keeper).accept(&renewal))
+                });
+            }
+            let relays = lock(&self.keeper).relay(now_ms());
+            for relay in relays {
+                let own = Arc::clone(self);
+                requests.spawn(async move {
+                    let response = peer::relay(&relay, own.tls.clone()).await;
+                    response.map(|response| lock(&own.keeper).note_relayed(&relay, response))
+                });
             }
             let own = Arc::clone(self);
             match spawn_blocking(move || own.publish()).await.unwrap_or_else(|it| Err(it.into())) {
@@ -132,9 +159,8 @@ impl Leases {
             tokio::select! {
                 () = self.changed.notified() => {}
                 () = tokio::time::sleep(TICK), if !is_idle => {}
-                Some(Ok(result)) = requests.join_next() => match result {
-                    Ok(renewal) => lock(&self.keeper).accept(&renewal),
-                    Err(error) => tracing::debug!(%error, "the successor has not renewed a lease"),
+                Some(Ok(result)) = requests.join_next() => if let Err(error) = result {
+                    tracing::debug!(%error, "cannot renew a lease through another agent");
                 },
             }
         }
@@ -193,7 +219,8 @@ fn is_news(report: &Report, sent: &Report) -> bool {
         }
         (status, known) => known == Some(status),
     };
-    report.request != sent.request
+    (report.request, &report.departures, &report.relayed)
+        != (sent.request, &sent.departures, &sent.relayed)
         || report.leases.len() != sent.leases.len()
         || !report.leases.iter().all(is_same)
 }

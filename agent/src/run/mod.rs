@@ -26,7 +26,7 @@ use agent_containers::isolators::registry::Isolation;
 use agent_core::decide::{Input, Settings, StopReason};
 use agent_core::deferral::Deferral;
 use agent_shim::cgroups::Cgroups;
-use futures::future::LocalBoxFuture;
+use futures::future::{FutureExt, LocalBoxFuture};
 use protocol_server::daemon::{CancellationToken, run_until};
 use protocol_server::security::Security;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -177,7 +177,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
             .with_usage(Arc::clone(&recorder))
             .with_images(pushed, secret_store.clone())
             .with_volumes(volumes)
-            .with_leases(leases)
+            .with_leases(Arc::clone(&leases))
             .guarded_by(access);
     let collected = gc::run(&config, event_loop.data.clone(), sandboxes, api.sandboxes());
     let saved = history_file::run(config.work_dir.clone(), event_loop.data.clone());
@@ -225,7 +225,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
         () = networking => Ok(()),
         () = health.monitor() => Ok(()),
         () = estimates => Ok(()),
-        () = stop.cancelled() => Ok(()),
+        () = stop.cancelled().then(|()| Box::pin(leases.announce_shutdown())) => Ok(()),
     };
     drop(samplers);
     recorder.flush();

@@ -125,6 +125,9 @@ fn execute(host: &Host, order: &Order, work: &Arc<Work>) -> io::Result<Option<Sn
         Order::Backup { volumes, dumps, repository } => {
             return snapshot::back_up(host, (volumes, dumps), repository, work).map(Some);
         }
+        Order::Probe { snapshot, repository } => {
+            host.open(repository)?.probe(snapshot, &mut || work.check())?;
+        }
         Order::Serve { volumes, .. } => {
             rsync::check()?;
             work.say("measuring the volumes");

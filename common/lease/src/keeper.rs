@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use serde::{Deserialize, Serialize};
 
 use crate::message::{Order, Orders, Peer, Report, Status};
+use crate::relays::{Relay, Relayed, Relays};
 use crate::{DURATION_MS, RENEWAL_MS};
 
 /// The deadline of a lease without a successor.
@@ -17,6 +18,9 @@ const GRANT_RETENTION_MS: u64 = 86_400_000;
 pub struct Duties {
     ticket: String,
     leases: BTreeMap<String, Duty>,
+    /// The epoch of each lease whose successor it is, and whose holder may have shut down.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    departures: BTreeMap<String, u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,6 +43,8 @@ pub struct Renewal {
     pub epoch: u64,
     pub ticket: String,
     pub request: u64,
+    /// Whether the holder's host is shutting down.
+    pub is_leaving: bool,
 }
 
 /// The leases of one agent process.
@@ -54,18 +60,30 @@ pub struct Keeper {
     request: u64,
     /// The epochs of the current orders to release a lease.
     releases: BTreeMap<String, u64>,
+    /// The current value of [`Duties::departures`], which may not be stored yet.
+    departures: BTreeMap<String, u64>,
+    /// Whether its host is shutting down.
+    is_leaving: bool,
+    relays: Relays,
 }
 
 impl Duties {
     /// Creates an agent's first duties. The ticket must be unguessable.
     pub fn new(ticket: String) -> Self {
-        Self { ticket, leases: BTreeMap::new() }
+        Self { ticket, ..Self::default() }
     }
 
     fn held(&self) -> impl Iterator<Item = (&String, u64, Option<&Peer>)> {
         self.leases.iter().filter_map(|(name, duty)| match &duty.role {
             Role::Holder { successor } => Some((name, duty.epoch, successor.as_ref())),
             Role::Successor { .. } => None,
+        })
+    }
+
+    fn guaranteed(&self) -> impl Iterator<Item = (&String, u64, &String)> {
+        self.leases.iter().filter_map(|(name, duty)| match &duty.role {
+            Role::Successor { ticket } => Some((name, duty.epoch, ticket)),
+            Role::Holder { .. } => None,
         })
     }
 }
@@ -88,6 +106,9 @@ impl Keeper {
             requests: VecDeque::new(),
             request: first_request,
             releases: BTreeMap::new(),
+            departures: duties.departures.clone(),
+            is_leaving: false,
+            relays: Relays::default(),
         };
         keeper.adopt(duties, now_ms);
         keeper
@@ -101,13 +122,23 @@ impl Keeper {
                 Order::Hold { epoch, successor, .. } => (epoch, Some(Role::Holder { successor })),
                 Order::Guarantee { epoch, ticket } => (epoch, Some(Role::Successor { ticket })),
                 Order::Release { epoch } => (epoch, None),
+                Order::Relay { .. } => continue,
             };
             if next.leases.get(name).is_none_or(|known| known.epoch <= epoch) {
                 next.leases.remove(name);
                 next.leases.extend(role.map(|role| (name.clone(), Duty { epoch, role })));
             }
         }
+        next.departures = self.departures_in(&next);
         (next != self.duties).then_some(next)
+    }
+
+    /// Selects the departures that concern some duties. A successor that shuts down would miss an announcement.
+    fn departures_in(&self, duties: &Duties) -> BTreeMap<String, u64> {
+        let departed = duties.guaranteed().filter(|(name, epoch, _)| {
+            self.is_leaving || self.departures.get(*name) == Some(epoch)
+        });
+        departed.map(|(name, epoch, _)| (name.clone(), epoch)).collect()
     }
 
     /// Replaces the duties. A lease that it no longer holds ends at once, and an unlimited one that gains a successor lasts
@@ -119,6 +150,7 @@ impl Keeper {
         };
         let held = duties.held().map(|(name, _, peer)| (name.clone(), deadline(name, peer)));
         self.deadlines = held.collect();
+        self.departures = self.departures_in(&duties);
         self.duties = duties;
         // The leader must count the new deadlines as a grant. The next request follows at once.
         self.request = self.request.wrapping_add(1);
@@ -128,13 +160,14 @@ impl Keeper {
     /// Accepts the leader's grants, and notes which releases it waits for.
     pub fn follow(&mut self, orders: &Orders) {
         self.releases.clear();
+        self.relays.follow(orders);
         for (name, order) in orders {
             match order {
                 Order::Hold { granted: Some(request), .. } => self.extend(name, *request),
                 Order::Release { epoch } => {
                     self.releases.insert(name.clone(), *epoch);
                 }
-                Order::Hold { .. } | Order::Guarantee { .. } => {}
+                Order::Hold { .. } | Order::Guarantee { .. } | Order::Relay { .. } => {}
             }
         }
     }
@@ -160,6 +193,7 @@ impl Keeper {
                 epoch,
                 ticket: self.duties.ticket.clone(),
                 request: self.request,
+                is_leaving: self.is_leaving,
             })
         });
         renewals.collect()
@@ -191,6 +225,52 @@ impl Keeper {
         is_granted
     }
 
+    /// Notes whether a request that it has granted announces a shutdown. Returns whether the duties must be stored again.
+    pub fn note_departure(&mut self, name: &str, epoch: u64, is_leaving: bool) -> bool {
+        if is_leaving {
+            self.departures.insert(name.to_owned(), epoch) != Some(epoch)
+        } else {
+            self.departures.remove(name).is_some()
+        }
+    }
+
+    /// Announces from now on that its host is shutting down. The next request follows at once.
+    pub fn leave(&mut self) {
+        self.is_leaving = true;
+        self.requests.clear();
+    }
+
+    /// Returns whether no failover can follow from its shutdown: its leases are unlimited, and its duties record it.
+    pub fn has_left(&self) -> bool {
+        self.is_leaving
+            && self.duties.held().all(|(_, _, successor)| successor.is_none())
+            && self.duties.departures == self.departures_in(&self.duties)
+    }
+
+    /// Returns its due requests as a relay.
+    pub fn relay(&mut self, now_ms: u64) -> Vec<Relay> {
+        self.relays.start(now_ms)
+    }
+
+    /// Notes a holder's response for the next report.
+    pub fn note_relayed(&mut self, relay: &Relay, response: Relayed) {
+        self.relays.receive(relay, response);
+    }
+
+    /// Accepts the leader's grant from a relay, if it holds this epoch and the ticket is its own.
+    pub fn accept_relay(
+        &mut self,
+        (name, epoch, ticket): (&str, u64, &str),
+        granted: Option<u64>,
+    ) -> Option<Relayed> {
+        let is_held = self.duties.held().any(|(own, held, _)| own == name && held == epoch);
+        (is_held && is_equal(&self.duties.ticket, ticket)).then_some(())?;
+        if let Some(request) = granted {
+            self.extend(name, request);
+        }
+        Some(Relayed { request: self.request, is_leaving: self.is_leaving })
+    }
+
     /// Returns the end of each lease that it holds. No container may run with any other.
     pub fn deadlines(&self) -> &BTreeMap<String, u64> {
         &self.deadlines
@@ -198,7 +278,7 @@ impl Keeper {
 
     /// Returns whether nothing changes before the next order.
     pub fn is_idle(&self) -> bool {
-        self.duties.leases.is_empty() && self.releases.is_empty()
+        self.duties.leases.is_empty() && self.releases.is_empty() && self.relays.is_empty()
     }
 
     /// Describes its duties. The shims must have the current [deadlines](Self::deadlines) before the report is sent.
@@ -229,7 +309,18 @@ impl Keeper {
         });
         let mut leases: BTreeMap<_, _> = released.collect();
         leases.extend(current);
-        Report { request: self.request, ticket: self.duties.ticket.clone(), leases }
+        let own = self.duties.held().map(|(name, ..)| name).filter(|_| self.is_leaving);
+        let relayed = self.relays.responses().filter(|(_, it)| it.is_leaving).map(|(name, _)| name);
+        let departures = own.chain(relayed).cloned();
+        let tickets = self.duties.guaranteed().map(|(name, _, it)| (name.clone(), it.clone()));
+        Report {
+            request: self.request,
+            ticket: self.duties.ticket.clone(),
+            leases,
+            departures: departures.chain(self.departures_in(&self.duties).into_keys()).collect(),
+            relayed: self.relays.responses().map(|(name, it)| (name.clone(), it.request)).collect(),
+            tickets: tickets.collect(),
+        }
     }
 }
 

@@ -9,11 +9,13 @@
 
 mod keeper;
 mod message;
+mod relays;
 #[cfg(test)]
 mod tests;
 
 pub use keeper::{Duties, Keeper, Renewal, UNLIMITED};
 pub use message::{Order, Orders, Peer, Report, Status};
+pub use relays::{Relay, Relayed};
 
 /// How long a grant lasts, from the request.
 pub const DURATION_MS: u64 = 20_000;

@@ -16,9 +16,11 @@ pub enum Order {
     Guarantee { epoch: u64, ticket: String },
     /// Ends either duty, unless it has a later epoch.
     Release { epoch: u64 },
+    /// Reports the holder's requests, and delivers the grant of one. It is no duty, and ends with the order.
+    Relay { epoch: u64, holder: Peer, ticket: String, granted: Option<u64> },
 }
 
-/// The agent that a holder asks for renewals, besides the leader.
+/// The address of a holder or a successor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Peer {
     pub address: String,
@@ -34,6 +36,12 @@ pub struct Report {
     /// Authenticates its requests to successors.
     pub ticket: String,
     pub leases: BTreeMap<String, Status>,
+    /// The leases whose holder shuts down in order. A successor that has shut down lists all, until their next requests.
+    pub departures: Vec<String>,
+    /// The holder's latest request for each lease that it relays.
+    pub relayed: BTreeMap<String, u64>,
+    /// The holder's ticket for each lease whose successor it is. A leader that has never reached the holder needs it for relays.
+    pub tickets: BTreeMap<String, String>,
 }
 
 /// An agent's part in one lease. `quiet_ms` is the time since it has last granted the lease, or else since it has started.

@@ -91,3 +91,43 @@ fn a_successor_counts_its_restart_as_a_grant() {
     assert!(!restarted.grant(NAME, 3, "holder", 11_000));
     assert_eq!(status(&restarted, 12_000, false), Status::Released { epoch: 3, quiet_ms: 2000 });
 }
+
+#[test]
+fn a_successor_retains_a_departure_until_the_holder_returns() {
+    let order = || Order::Guarantee { epoch: 3, ticket: "holder".into() };
+    for is_own_shutdown in [false, true] {
+        let mut keeper = started();
+        obey(&mut keeper, order(), 0);
+        if is_own_shutdown {
+            keeper.leave();
+        } else {
+            assert!(keeper.note_departure(NAME, 3, true));
+        }
+        assert!(!keeper.has_left());
+        let duties = obey(&mut keeper, order(), 0).expect("the departure is stored");
+        assert_eq!(keeper.has_left(), is_own_shutdown);
+        let mut restarted = Keeper::new(duties, |_| 0, 900, 0);
+        assert_eq!(restarted.report(0, |_| false).departures, [NAME]);
+        assert!(restarted.note_departure(NAME, 3, false));
+        assert!(restarted.report(0, |_| false).departures.is_empty());
+    }
+}
+
+#[test]
+fn a_relay_delivers_only_the_grant_of_a_request_with_the_ticket_and_epoch() {
+    let (mut holder, mut other) = (started(), started());
+    obey(&mut holder, hold(1, None), 0);
+    let request = holder.renew(1000).remove(0).request;
+    let order = Order::Relay { epoch: 1, holder: peer(), ticket: "ticket".into(), granted: None };
+    assert_eq!(obey(&mut other, order, 0), None);
+    let relay = other.relay(0).remove(0);
+    let response = holder.accept_relay((NAME, 1, "ticket"), relay.granted).expect("accepted");
+    other.note_relayed(&relay, response);
+    assert_eq!(other.report(0, |_| false).relayed[NAME], request);
+    for wrong in [(NAME, 2, "ticket"), (NAME, 1, "ticker")] {
+        assert_eq!(holder.accept_relay(wrong, Some(request)), None);
+    }
+    assert_eq!(holder.deadlines()[NAME], 0);
+    holder.accept_relay((NAME, 1, "ticket"), Some(request));
+    assert_eq!(holder.deadlines()[NAME], 1000 + DURATION_MS);
+}

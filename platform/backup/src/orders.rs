@@ -42,6 +42,8 @@ pub struct Source {
 pub enum Order {
     /// Stores one instant of volumes. Each dump command first runs in the tasks whose ids have its prefix.
     Backup { volumes: Vec<Volume>, dumps: Vec<(String, String)>, repository: Repository },
+    /// Reads the top directory of a backup, to test that this host could restore it.
+    Probe { snapshot: String, repository: Repository },
     /// Lets the holder of the ticket read volumes.
     Serve { volumes: Vec<Volume>, ticket: String },
     /// Copies volumes from another agent. The final copy requires that no task uses them, and is durable.
@@ -85,6 +87,7 @@ impl Order {
             | Self::Reinstate { arrival, .. }
             | Self::Install { arrival, .. } => Some(arrival),
             Self::Backup { .. }
+            | Self::Probe { .. }
             | Self::Serve { .. }
             | Self::Discard { .. }
             | Self::Retire { .. } => None,

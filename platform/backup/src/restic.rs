@@ -292,6 +292,18 @@ impl Repository {
         Ok(all.filter(|it| it.tags.iter().any(|tag| tag == BASE)).map(|it| it.id).collect())
     }
 
+    /// Lists the top directory of a snapshot, for which it reads a key, the index and a pack of data.
+    pub fn probe(&self, id: &str, watch: Watch<'_>) -> io::Result<()> {
+        self.open()?;
+        let output =
+            self.output(&["ls", "--no-lock", "--", id, "/"], |it| it.finish(&[], watch))?;
+        // Some versions only warn of a missing snapshot.
+        let exists = output.metadata()?.len() > 0;
+        exists
+            .then_some(())
+            .ok_or_else(|| io::Error::other(format!("the repository lacks snapshot {id}")))
+    }
+
     /// Returns whether a snapshot exists. Fails like [`Self::open`].
     pub fn has_snapshot(&self, id: &str) -> io::Result<bool> {
         let found = self.run_briefly(&["--no-lock", "cat", "snapshot", id]);

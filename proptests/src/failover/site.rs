@@ -6,6 +6,7 @@ use std::sync::Arc;
 use controllers::failover::{Failover, Reports};
 use controllers::{Driver, Input};
 use platform_state::backups::{Backup, Command, Content, Details, Source, Transfer, Volume};
+use platform_state::failover::{self, Trial};
 use scheduler_core::services::backup_hold;
 use scheduler_core::testing::Harness;
 use scheduler_core::volumes::driver::{self, Agents, Progress, Work};
@@ -184,6 +185,7 @@ impl Site {
         }
         self.deliver_packets();
         self.back_up()?;
+        self.test_successor();
         self.transfer()?;
         self.control();
         Ok(())
@@ -283,6 +285,16 @@ impl Site {
             Arc::new(Backup { at, snapshot, bytes: 1, content, details: Details::default() });
         self.request(&services::Command::Platform(Command::RecordBackup { backup }.into()));
         Ok(())
+    }
+
+    /// Lets a successor that the leader reaches pass its trial.
+    fn test_successor(&mut self) -> Option<()> {
+        let lease = self.harness.state().platform.failover.leases.get(self.lease.as_str())?;
+        let host = self.hosts.iter().find(|host| host.agent == lease.successor)?;
+        (self.leader.is_some() && lease.trial.is_none() && is_reachable(host)).then_some(())?;
+        let (name, epoch) = (self.lease.as_str().into(), lease.epoch);
+        let command = failover::Command::RecordTrial { name, epoch, trial: Trial::default() };
+        self.request(&services::Command::Platform(command.into())).then_some(())
     }
 
     fn transfer(&mut self) -> Result<(), Violation> {

@@ -1,9 +1,9 @@
 //! Rejects `failover` in a definition or a cluster that cannot honour it.
 
-use platform_state::nodes::Role;
 use scheduler_core::model::Spec;
 use scheduler_core::placement::capable_agents;
 use scheduler_core::template::Failover;
+use scheduler_core::volumes::failover::missing_masters;
 use scheduler_core::volumes::units::LABEL;
 use scheduler_core::{State, View};
 
@@ -11,8 +11,6 @@ use crate::definition::ServiceDefinition;
 
 /// The field that errors are reported at.
 pub const FIELD: &str = "lifecycle/failover";
-/// With fewer, the loss of a master's host leaves no leader to decide a failover.
-const MASTERS_MIN: usize = 3;
 
 /// Reports what in a definition contradicts the setting, with its field.
 pub fn check(definition: &ServiceDefinition, error: &mut dyn FnMut(&str, &str)) {
@@ -50,16 +48,15 @@ fn obstacle(
 
 /// Returns why the cluster could not fail a service over.
 pub(crate) fn cluster_obstacle(state: &State, view: View<'_>, spec: &Spec) -> Option<String> {
-    let (nodes, policy) = (&state.platform.nodes, state.platform.backups.policy.as_ref());
-    let masters = nodes.nodes().filter(|(_, node)| node.role == Role::Master).count();
-    let agents = capable_agents(view, spec);
+    let (policy, agents) = (state.platform.backups.policy.as_ref(), capable_agents(view, spec));
+    // No agent can run it then, and the check of its secrets names the missing one.
+    let lacks_secret = spec.template.secrets().any(|name| !spec.secrets.contains_key(name))
+        && !state.platform.secrets.resolvers.iter().any(|id| view.cluster.agents.contains_key(id));
     Some(if policy.is_none_or(|policy| policy.is_paused) {
         "requires backups; an administrator turns them on with `mesolith backup enable`".into()
-    } else if nodes.is_managed() && masters < MASTERS_MIN {
-        format!(
-            "requires {MASTERS_MIN} masters, so that a leader remains when a host is lost; the cluster has {masters}"
-        )
-    } else if agents < 2 {
+    } else if let Some(cause) = missing_masters(state) {
+        cause
+    } else if agents < 2 && !lacks_secret {
         format!(
             "requires two upgraded agents that satisfy the service's constraints; the cluster has {agents}"
         )

@@ -245,9 +245,10 @@ def check_old_backup(database: Database) -> None:
     site.admin("backup", "disable")
     timeout = 2 * MAX_LOSS_SECONDS
     wait("the warning", lambda: time.sleep(2) or "max_loss" in (database.conditions() or {}).get("failover-blocked", ""), timeout)
+    # The lease then loses its successor, and so its end.
+    time.sleep(OUTAGE_SECONDS / 2)
     row = commit(database, other(database, lost))
     with partition(site, lost):
-        wait("the end of the lease", lambda: time.sleep(0.5) or not database.writers(), site.timeout)
-        time.sleep(OUTAGE_SECONDS / 2)
-        assert not database.writers() and "max_loss" in wait("the leader", database.conditions)["failover-blocked"]
+        time.sleep(OUTAGE_SECONDS)
+        assert set(database.writers()) == {lost} and "max_loss" in wait("the leader", database.conditions)["failover-blocked"]
     assert row in rows(database, other(database, lost)) and database.holder() is lost

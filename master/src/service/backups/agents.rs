@@ -93,6 +93,9 @@ fn message(order: AgentOrder, repositories: Option<&Repositories>) -> Option<Ord
             repository.tags = tags::write(&description, &repositories?.key);
             Order::Backup { volumes: named(volumes), dumps, repository }
         }
+        AgentOrder::Probe { snapshot } => {
+            Order::Probe { snapshot: snapshot.to_string(), repository: repository? }
+        }
         AgentOrder::Serve { arrival, volumes, session } => {
             Order::Serve { volumes: named(volumes), ticket: ticket(session, &arrival) }
         }

@@ -5,6 +5,7 @@ import { Badge, Card, Header, Load, Properties, Tabs, Time } from "../components
 import { Definition, useNow, useWorkloads } from "../components/builtin";
 import { Former, Incidents } from "../components/incidents";
 import { Editor } from "../components/editor";
+import { Failover } from "../components/failover";
 import { Traffic } from "../components/ingress";
 import { Tail, useTasks } from "../components/logs";
 import { Logs } from "../components/stored-logs";
@@ -79,6 +80,7 @@ function Facts({ service }: { service: Service }): VNode {
       items={{
         Instances: <ServiceCount service={service} />,
         "Last autoscaling": service.lastScaling,
+        Failover: service.failover.length > 0 && <Failover outlooks={service.failover} />,
         Updated: deployment && `${updated} of ${desired}`,
         Application: groupOf(id) && <a href={applicationLink(groupOf(id))}>{groupOf(id)}</a>,
         "Reach it at": addresses(service),

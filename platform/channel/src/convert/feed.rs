@@ -15,6 +15,7 @@ fields!(network::model::Probe => Probe { from, to, port });
 entries!(orders::Orders => VolumeOrders);
 variants!(orders::Order => VolumeOrder in volume_order {
     Backup { volumes, dumps, repository },
+    Probe { snapshot, repository },
     Serve { volumes, ticket },
     Fetch { arrival, volumes, source, is_final },
     Restore { arrival, volumes, snapshot, repository },

@@ -244,6 +244,9 @@ impl Generator {
             tags: Vec::new(),
             cache: None,
         };
+        if self.below(8) == 0 {
+            return orders::Order::Probe { snapshot: ticket, repository };
+        }
         match self.below(6) {
             0 => orders::Order::Backup {
                 volumes,
@@ -286,17 +289,21 @@ impl Generator {
 
     pub(super) fn lease_order(&mut self) -> task_lease::Order {
         let epoch = self.long();
-        match self.below(3) {
+        let peer =
+            task_lease::Peer { address: self.text(), hostname: self.text(), uses_tls: self.flag() };
+        match self.below(4) {
             0 => task_lease::Order::Hold {
                 epoch,
-                successor: self.maybe(|any| task_lease::Peer {
-                    address: any.text(),
-                    hostname: any.text(),
-                    uses_tls: any.flag(),
-                }),
+                successor: self.flag().then_some(peer),
                 granted: self.maybe(Self::long),
             },
             1 => task_lease::Order::Guarantee { epoch, ticket: self.text() },
+            2 => task_lease::Order::Relay {
+                epoch,
+                holder: peer,
+                ticket: self.text(),
+                granted: self.maybe(Self::long),
+            },
             _ => task_lease::Order::Release { epoch },
         }
     }
@@ -312,7 +319,14 @@ impl Generator {
                 _ => task_lease::Status::Released { epoch, quiet_ms },
             }
         });
-        task_lease::Report { request: self.long(), ticket: self.text(), leases }
+        task_lease::Report {
+            request: self.long(),
+            ticket: self.text(),
+            leases,
+            departures: self.list(Self::text),
+            relayed: self.map(Self::long),
+            tickets: self.map(Self::text),
+        }
     }
 
     pub(super) fn reports(&mut self) -> Reports {

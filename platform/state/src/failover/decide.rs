@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use statemachine::Time;
 
-use super::{Event, Failover, Lease, Phase, State};
+use super::{Absence, Event, Failover, Lease, Phase, State, Trial};
 use crate::{Rejection, backups};
 
 named! {
@@ -15,6 +15,9 @@ named! {
         AssignLease { name: Arc<str>, lease: Lease },
         AdvanceLease { name: Arc<str>, epoch: u64, phase: Phase },
         DeleteLease { name: Arc<str> },
+        /// Requires feature level 8, like [`Self::RecordTrial`].
+        RecordAbsence { name: Arc<str>, epoch: u64, absence: Option<Absence> },
+        RecordTrial { name: Arc<str>, epoch: u64, trial: Trial },
         /// Marks the transfer that has just started as a failover. The named leases must have expired.
         StartFailover { leases: Vec<Arc<str>>, failover: Arc<Failover> },
         CompleteFailover { transfer: u64 },
@@ -29,6 +32,9 @@ pub(crate) fn decide(
     let (state, backups): (&State, &backups::State) = (all.as_ref(), all.as_ref());
     let conflict = |name: &str| Rejection::Conflict(format!("the lease of {name} has changed"));
     let is_expired = |lease: &Lease| matches!(lease.phase, Phase::Expired { .. });
+    let current = |name: &str, epoch: u64| {
+        state.leases.get(name).filter(|known| known.epoch == epoch).ok_or_else(|| conflict(name))
+    };
     let event = match command {
         Command::AssignLease { name, lease } => {
             let follows = state.leases.get(name).is_none_or(|known| {
@@ -41,8 +47,7 @@ pub(crate) fn decide(
             Event::LeaseAssigned { name: name.clone(), lease }
         }
         Command::AdvanceLease { name, epoch, phase } => {
-            let known = state.leases.get(name).filter(|known| known.epoch == *epoch);
-            match (known.ok_or_else(|| conflict(name))?.phase, phase) {
+            match (current(name, *epoch)?.phase, phase) {
                 (Phase::Offered, Phase::Held | Phase::Revoked { was_held: false })
                 | (Phase::Held, Phase::Revoked { was_held: true })
                 | (Phase::Revoked { .. }, Phase::Expired { .. }) => {
@@ -52,6 +57,14 @@ pub(crate) fn decide(
             }
         }
         Command::DeleteLease { name } => Event::LeaseDeleted { name: name.clone() },
+        Command::RecordAbsence { name, epoch, absence } => {
+            current(name, *epoch)?;
+            Event::HolderObserved { name: name.clone(), absence: *absence }
+        }
+        Command::RecordTrial { name, epoch, trial } => {
+            current(name, *epoch)?;
+            Event::SuccessorTested { name: name.clone(), trial: trial.clone() }
+        }
         Command::StartFailover { leases, failover } => {
             let is_fenced = |name: &&Arc<str>| {
                 let lease = state.leases.get(*name);

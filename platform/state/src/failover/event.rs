@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use statemachine::Time;
 
-use super::{Failover, Lease, Phase, Preparation, State};
+use super::{Absence, Failover, Lease, Phase, Preparation, State, Trial};
 use crate::Facts;
 
 named! {
@@ -16,6 +16,8 @@ named! {
         LeaseAdvanced { name: Arc<str>, phase: Phase },
         LeaseDeleted { name: Arc<str> },
         SuccessorPrepared { name: Arc<str>, preparation: Preparation },
+        SuccessorTested { name: Arc<str>, trial: Trial },
+        HolderObserved { name: Arc<str>, absence: Option<Absence> },
         FailoverStarted { transfer: u64, failover: Arc<Failover> },
         FailoverCompleted { transfer: u64, failover: Arc<Failover> },
     }
@@ -38,6 +40,16 @@ impl State {
             Event::SuccessorPrepared { name, preparation } => {
                 if let Some(lease) = self.leases.get_mut(name) {
                     Arc::make_mut(lease).preparation = Some(preparation.clone());
+                }
+            }
+            Event::SuccessorTested { name, trial } => {
+                if let Some(lease) = self.leases.get_mut(name) {
+                    Arc::make_mut(lease).trial = Some(trial.clone());
+                }
+            }
+            Event::HolderObserved { name, absence } => {
+                if let Some(lease) = self.leases.get_mut(name) {
+                    Arc::make_mut(lease).absence = *absence;
                 }
             }
             Event::FailoverStarted { transfer, failover }
@@ -64,16 +76,22 @@ impl Event {
                     ("agent_number", lease.holder.0.to_string()),
                 ];
                 facts.extend(lease.successor.map(|id| ("successor_number", id.0.to_string())));
+                facts.extend(lease.absence.map(|absence| ("absence", absence.name().to_owned())));
                 facts
             }
             Self::LeaseAdvanced { name, phase } => {
                 vec![("lease", name.to_string()), ("phase", phase.name().to_owned())]
             }
             Self::LeaseDeleted { name } => vec![("lease", name.to_string())],
-            Self::SuccessorPrepared { name, preparation } => {
+            Self::SuccessorPrepared { name, preparation: Preparation { error, .. } }
+            | Self::SuccessorTested { name, trial: Trial { error } } => {
                 let mut facts = vec![("lease", name.to_string())];
+                facts.extend(error.as_ref().map(|error| ("failure", error.to_string())));
                 facts
-                    .extend(preparation.error.as_ref().map(|error| ("failure", error.to_string())));
+            }
+            Self::HolderObserved { name, absence } => {
+                let mut facts = vec![("lease", name.to_string())];
+                facts.extend(absence.map(|absence| ("absence", absence.name().to_owned())));
                 facts
             }
             Self::FailoverStarted { transfer, failover }

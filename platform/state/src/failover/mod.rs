@@ -5,6 +5,7 @@
 mod decide;
 mod event;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use imbl::OrdMap;
@@ -38,6 +39,27 @@ pub struct Lease {
     pub phase: Phase,
     /// The successor's latest attempt to validate the service and to pull its images.
     pub preparation: Option<Preparation>,
+    /// The successor's latest test of the repository and of its disk space.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trial: Option<Trial>,
+    /// Set while the leader has no contact with the holder for a reason other than a failure.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub absence: Option<Absence>,
+}
+
+/// Why a holder is out of contact although it has not failed. Its volumes then stay, with all writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Absence {
+    /// It renews the lease through its successor or a relay.
+    CutOff,
+    /// Its host has shut down in order.
+    ShutDown,
+}
+
+/// The result of testing whether a successor could restore the latest backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Trial {
+    pub error: Option<Arc<str>>,
 }
 
 /// The progress of one assignment.
@@ -75,6 +97,18 @@ pub struct Failover {
     pub stopped_at: Time,
     /// When the target took over. It never does if the former host returns first, or the restore fails.
     pub completed_at: Option<Time>,
+    /// The number of earlier restores that have failed since the leases expired, by their targets' names.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub failures: BTreeMap<Arc<str>, u32>,
+}
+
+impl Absence {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::CutOff => "cut-off",
+            Self::ShutDown => "shut-down",
+        }
+    }
 }
 
 impl Phase {

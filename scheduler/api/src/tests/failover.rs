@@ -9,6 +9,7 @@ use scheduler_core::testing::{Harness, path};
 use scheduler_core::{Host, State};
 use serde_json::{Value, json};
 use statemachine::{AgentId, TaskId, Time};
+use task_preparation::{Permission, Policy};
 
 use super::{AGENT, Client};
 use crate::Api;
@@ -79,6 +80,33 @@ fn a_cluster_that_cannot_honour_it_gives_the_reason() {
 }
 
 #[test]
+fn a_missing_secret_is_reported_as_such() {
+    let mut definition = database(Some(600));
+    definition["services"][0]["template"]["containers"][0]["environment"] =
+        json!({"PASSWORD": {"secret": "shop/password"}});
+    let mut client = Client { harness: Harness::new(&[]), ..Client::new(Api::Workloads) };
+    for number in 0..2 {
+        let mut hello = client.harness.host.world.hello(None, AGENT);
+        hello.description.hostname = format!("node-{number}").into();
+        hello.description.capabilities.0 |= Policy::denying([Permission::SecretResolver]).0;
+        client.harness.call(hello);
+    }
+    enable_backups(&mut client);
+    let (_, body) = client.send("PUT services", definition);
+    assert!(body.to_string().contains("'shop/password' does not exist"), "{body}");
+}
+
+#[test]
+fn a_service_shows_why_it_would_not_fail_over() {
+    let mut client = capable();
+    client.apply("PUT services", database(None));
+    assert_eq!(client.get("/services/shop/db")["failover"], json!([]));
+    client.apply("PUT services", database(Some(600)));
+    let outlook = &client.get("/services/shop/db")["failover"][0];
+    assert_eq!(outlook["blocked"], "its host has no lease yet", "{outlook}");
+}
+
+#[test]
 fn an_instance_restarts_only_to_gain_or_lose_its_lease() {
     let mut client = capable();
     client.apply("PUT services", database(None));
@@ -102,7 +130,17 @@ fn the_successor_prepares_the_service_and_gets_its_lease_only_after_the_expiry()
     };
     let assign = |epoch, holder, successor| {
         let (at, service, phase) = (Time(0), "/shop/db".into(), Phase::Offered);
-        let lease = Lease { epoch, at, service, holder, successor, phase, preparation: None };
+        let lease = Lease {
+            epoch,
+            at,
+            service,
+            holder,
+            successor,
+            phase,
+            preparation: None,
+            trial: None,
+            absence: None,
+        };
         Command::AssignLease { name: "/shop/db".into(), lease }
     };
     assert!(!may_prepare(&client) && request(&mut client, assign(1, holder, Some(other))));

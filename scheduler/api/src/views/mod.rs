@@ -1,6 +1,7 @@
 //! Renders the bodies of the typed API from the state.
 
 pub(crate) mod deployments;
+mod failover;
 pub(crate) mod jobs;
 pub(crate) mod operations;
 pub(crate) mod plans;

@@ -13,7 +13,7 @@ use scheduler_core::template::Template;
 use scheduler_core::waits::Wait;
 use scheduler_render::instance_name;
 
-use super::{deployments, plans};
+use super::{deployments, failover, plans};
 
 /// The number of services in a list whose reason is computed. Each evaluates every agent.
 const EXPLANATIONS_MAX: usize = 100;
@@ -155,6 +155,7 @@ pub(crate) fn detail(context: Context<'_>, service: &Service) -> types::Service 
             .scaling
             .last_step
             .map(|(at, step)| format!("{step}, at {}", timestamp(at))),
+        failover: failover::outlooks(context, service),
         versions: versions.collect(),
         deployments: own.take(VERSIONS_MAX).map(|it| deployments::outcome(it)).collect(),
     }

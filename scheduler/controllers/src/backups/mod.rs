@@ -10,6 +10,7 @@ mod maintenance;
 mod orders;
 mod ownership;
 mod recovery;
+mod successors;
 #[cfg(test)]
 mod tests;
 mod transfers;
@@ -37,6 +38,7 @@ pub struct Backups {
     comparisons: comparisons::Comparisons,
     transfers: driver::Driver,
     volumes: volumes::Attempts,
+    successors: successors::Trials,
     cluster: cluster::ClusterBackup,
     drills: drills::Drills,
     maintenance: maintenance::Maintenance,
@@ -64,6 +66,7 @@ impl Controller for Backups {
         transfers::advance(&mut context, &mut self.transfers);
         let may_start = is_unlocked && !awaits_claim && !awaits_comparison;
         self.volumes.advance(&mut context, may_start, self.cluster.journal_at());
+        self.successors.advance(&mut context, is_unlocked);
         self.cluster.advance(&mut context, may_start, self.volumes.is_idle());
         discards::advance(&mut context);
         // A drill takes no lock, so no deletion may start during one.

@@ -122,6 +122,8 @@ pub struct Assignments {
 pub enum AgentOrder {
     /// Stores one instant of volumes. Each dump command first runs in the tasks whose ids have its prefix.
     Backup { volumes: Vec<Resource>, dumps: Vec<(String, String)>, description: Arc<Description> },
+    /// Reads a little of a backup, to test that the agent could restore it.
+    Probe { snapshot: Arc<str> },
     /// Lets the target of a move read volumes during the source's session.
     Serve { arrival: String, volumes: Vec<Resource>, session: Session },
     /// Copies volumes from another agent.

@@ -2,6 +2,7 @@
 
 use platform_state::backups::{Source, Transfer};
 use scheduler_core::volumes::driver::{Agents, Driver, Progress, Work};
+use scheduler_core::volumes::failover::stall_limit_ms;
 use scheduler_core::volumes::units::Unit;
 use statemachine::AgentId;
 use statemachine::resources::Resource;
@@ -83,7 +84,15 @@ impl Agents for Context<'_, '_> {
                 (format!("restore-{arrival}"), AgentOrder::Restore { arrival, volumes, snapshot })
             }
         };
-        self.follow(target, name, order)
+        let progress = self.follow(target, name, order);
+        // A failover has other hosts to go to, until its target owns the volumes.
+        let limit_ms = stall_limit_ms(self.round.state, number).filter(|_| work == Work::Copy);
+        if let (Progress::Running(text), Some(limit_ms)) = (&progress, limit_ms)
+            && self.round.has_lasted(format!("{number} stalled at {text}"), limit_ms)
+        {
+            return Progress::Failed(format!("no progress for {} s: {text}", limit_ms / 1000));
+        }
+        progress
     }
 
     fn measured_bytes(&self, (number, transfer): (u64, &Transfer)) -> Option<u64> {

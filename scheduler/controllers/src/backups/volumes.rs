@@ -1,4 +1,4 @@
-//! Has agents back up the volumes that are due, one unit of each team at a time on each.
+//! Has agents back up the volumes that are due. On each, a team's units take turns, apart from those with `failover`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,6 +22,8 @@ pub(super) const TIMEOUT_MS: u64 = 24 * HOUR_MS;
 /// How many backups an agent starts within [`HEAD_START_MS`]. Older ones do not count, so a slow one delays no other team.
 const STARTS_MAX: usize = 2;
 const HEAD_START_MS: u64 = 10_000;
+/// How many units with `failover` an agent backs up for one team at a time.
+const URGENT_MAX: usize = 8;
 /// A rollout that takes longer is stuck, and its data needs backups.
 const ROLLOUT_MAX_MS: u64 = 600_000;
 
@@ -39,11 +41,20 @@ struct Attempt {
     order: AgentOrder,
 }
 
+/// The backups that take turns.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Lane {
+    agent: AgentId,
+    /// The top-level group of the volumes.
+    team: String,
+    /// The first volume of a unit with `failover`. Its deadline does not let it wait for another unit.
+    urgent: Option<String>,
+}
+
 /// The running backups.
 #[derive(Debug, Default)]
 pub(super) struct Attempts {
-    /// By their agent, and the top-level group of their volumes.
-    running: BTreeMap<(AgentId, String), Attempt>,
+    running: BTreeMap<Lane, Attempt>,
     has_waiting: bool,
 }
 
@@ -67,7 +78,7 @@ impl Attempts {
         journal_at: Option<Time>,
     ) {
         let (state, access, now) = (context.state, context.write_access(), context.now);
-        self.running.retain(|(agent, _), attempt| {
+        self.running.retain(|Lane { agent, .. }, attempt| {
             // A transfer is about to replace or remove the directories that it copies.
             let is_held = state
                 .running()
@@ -88,7 +99,9 @@ impl Attempts {
         for Due { unit, agent, volumes } in due(context) {
             let is_transferred = state.running().any(|transfer| affects(transfer, agent, &volumes));
             let team = volumes.first().map_or("", |volume| prefix_of(&volume.owner));
-            let key = (agent, team.to_owned());
+            let urgent = next_backup(context.round.state, unit).and(volumes.first());
+            let lane =
+                Lane { agent, team: team.to_owned(), urgent: urgent.map(|it| it.key().into()) };
             let hold = backup_hold(context.round.state, context.round.view, unit, agent);
             match (&access, context.connected(agent), hold) {
                 _ if is_transferred || hold == Some(DataHold::Transfer) => {
@@ -99,7 +112,9 @@ impl Attempts {
                     fail(context, &volumes, now, "its agent is not connected");
                 }
                 (_, Some(_), Some(hold)) => self.postpone(context, &volumes, hold),
-                (Ok(access), Some(_), None) if may_start && self.admits(context, &key) => {
+                (Ok(access), Some(_), None)
+                    if may_start && self.admits(context, &lane, &volumes) =>
+                {
                     let resources = volumes.iter().map(|volume| volume.resource.clone()).collect();
                     let description = Description::new(context, &volumes);
                     let order = AgentOrder::Backup {
@@ -107,11 +122,12 @@ impl Attempts {
                         dumps: unit.dumps(),
                         description: description.clone(),
                     };
-                    let name = format!("backup-{}-{}-{}", now.0, context.round.uptime_ms, key.1);
+                    let suffix = lane.urgent.as_ref().unwrap_or(&lane.team);
+                    let name = format!("backup-{}-{}-{suffix}", now.0, context.round.uptime_ms);
                     let (access, began_ms) = (access.clone(), context.round.uptime_ms);
                     let attempt =
                         Attempt { at: now, began_ms, name, access, volumes, description, order };
-                    self.running.insert(key, attempt);
+                    self.running.insert(lane, attempt);
                 }
                 _ => {
                     self.has_waiting = true;
@@ -121,7 +137,7 @@ impl Attempts {
         }
         // The cluster's backup must include those that this round records.
         self.has_waiting |= !self.running.is_empty();
-        self.running.retain(|(agent, _), attempt| attempt.continues(context, *agent, journal_at));
+        self.running.retain(|lane, attempt| attempt.continues(context, lane.agent, journal_at));
     }
 
     /// Reports that a copy may be outdated. That is a failure once the agents have had the time to reconnect.
@@ -135,12 +151,19 @@ impl Attempts {
         }
     }
 
-    /// Returns whether a backup of a team can start on an agent.
-    fn admits(&self, context: &mut Context<'_, '_>, key: &(AgentId, String)) -> bool {
-        let neighbors = self.running.iter().filter(|((agent, _), _)| *agent == key.0);
+    /// Returns whether a backup of some volumes can start in a lane.
+    fn admits(&self, context: &mut Context<'_, '_>, lane: &Lane, volumes: &[Volume]) -> bool {
+        let local = || self.running.iter().filter(|(other, _)| other.agent == lane.agent);
+        // A unit changes its lane with its setting.
+        let is_own = |it: &Volume| volumes.iter().any(|own| own.key() == it.key());
+        let is_running = local().any(|(_, attempt)| attempt.volumes.iter().any(is_own));
+        let neighbors =
+            || local().filter(|(other, _)| other.urgent.is_some() == lane.urgent.is_some());
         let mut is_young = |it: &Attempt| !context.round.has_uptime(it.began_ms + HEAD_START_MS);
-        !self.running.contains_key(key)
-            && neighbors.filter(|(_, it)| is_young(it)).count() < STARTS_MAX
+        !self.running.contains_key(lane)
+            && !is_running
+            && neighbors().filter(|(other, _)| other.team == lane.team).count() < URGENT_MAX
+            && neighbors().filter(|(_, it)| is_young(it)).count() < STARTS_MAX
     }
 }
 

@@ -2,8 +2,10 @@
 
 use platform_state::backups;
 use platform_state::conditions::Code;
-use platform_state::failover::{Failover, Phase};
-use scheduler_core::volumes::failover::{Protected, describe, is_requested, protected, readiness};
+use platform_state::failover::Failover;
+use scheduler_core::volumes::failover::{
+    Protection, describe, is_requested, protected, protection,
+};
 use scheduler_core::volumes::units::units;
 use scheduler_core::{State, View};
 
@@ -31,19 +33,17 @@ pub(super) fn check(state: &State, view: View<'_>, findings: &mut Findings) {
     }
     let units = units(state, view.cluster);
     let all = protected(state, &units);
-    // A running move or restore counts against the capacity of its target, and reports its own progress.
-    let is_resting =
-        |own: &&Protected<'_>| !state.platform.backups.running().any(|it| own.is_in(it));
-    for own in all.iter().filter(|own| own.max_loss_ms().is_some()).filter(is_resting) {
-        let cause = match readiness((state, view), (&units, &all), own, |_| true) {
-            Ok(ready) => {
+    for own in &all {
+        match protection((state, view), (&units, &all), own) {
+            Protection::Ready(ready) => {
                 findings.has_passed(ready.valid_until.after_ms(1), view.now);
-                stall(state, view, own)
             }
-            Err(cause) => Some(cause),
-        };
-        for (id, cause) in own.services().filter_map(|it| Some((it.id.as_str(), cause.as_ref()?))) {
-            findings.add(Code::FAILOVER_BLOCKED.of(id, cause).owned_by(id));
+            Protection::Blocked(cause) => {
+                for id in own.services().map(|service| service.id.as_str()) {
+                    findings.add(Code::FAILOVER_BLOCKED.of(id, &cause).owned_by(id));
+                }
+            }
+            Protection::Transferring | Protection::Stopped => {}
         }
     }
 }
@@ -55,18 +55,4 @@ fn is_undone(state: &State, number: u64, failover: &Failover) -> bool {
             && later.phase == backups::Phase::Done(failover.former)
             && failover.reservations.iter().any(|labels| later.includes(labels))
     })
-}
-
-/// Returns what a unit that is ready to fail over still waits for.
-fn stall(state: &State, view: View<'_>, own: &Protected<'_>) -> Option<String> {
-    let lease = own.leases(state).next()?;
-    if let Phase::Expired { at } = lease.phase {
-        let mut transfers = state.platform.backups.transfers.values().rev();
-        let latest = transfers.find(|transfer| transfer.at >= at && own.is_in(transfer))?;
-        let backups::Phase::Failed(cause) = &latest.phase else { return None };
-        return Some(format!("its restore has failed, and is tried again: {cause}"));
-    }
-    let successor = view.cluster.agents.get(&lease.successor?);
-    let is_absent = successor.is_none_or(|agent| !agent.is_reachable());
-    is_absent.then(|| "its successor is not connected, and may still renew its lease".into())
 }

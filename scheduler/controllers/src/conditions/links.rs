@@ -72,6 +72,7 @@ fn data_agents(status: &Status) -> BTreeSet<AgentId> {
     if let Some(Hold::Data(
         DataHold::Replica { agent, .. }
         | DataHold::Writer { agent, .. }
+        | DataHold::Leased(agent)
         | DataHold::Home(Some(agent)),
     )) = status.hold
     {

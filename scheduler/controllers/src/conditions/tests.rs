@@ -217,6 +217,7 @@ fn the_latest_failover_survives_the_truncation_of_a_cause() {
             saved_at: view.now,
             stopped_at: view.now,
             completed_at: Some(view.now),
+            failures: [].into(),
         };
         state.platform.failover.failovers.insert(number, failover.into());
     }

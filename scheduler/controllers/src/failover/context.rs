@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 
+use platform_state::failover::Lease;
 use scheduler_core::volumes::failover::{Protected, Readiness, readiness};
 use statemachine::AgentId;
-use task_lease::{Order, Orders, RENEWAL_MS, Status};
+use task_lease::{Order, Orders, Peer, RENEWAL_MS, Status};
 
 use super::Reports;
 use super::contacts::Contacts;
 use crate::Round;
 
 /// An agent with a duty responds if its latest request is younger than this.
-const RESPONSE_MS: u64 = 3 * RENEWAL_MS;
+pub(super) const RESPONSE_MS: u64 = 3 * RENEWAL_MS;
 
 pub(super) struct Context<'r, 'a> {
     pub(super) round: &'r mut Round<'a, Infallible, Infallible>,
@@ -33,9 +34,28 @@ impl<'a> Context<'_, 'a> {
         reports.filter_map(move |(agent, report)| Some((*agent, *report.leases.get(name)?)))
     }
 
-    /// See [`Contacts::quiet_ms`].
-    pub(super) fn quiet_ms(&self, agent: AgentId) -> u64 {
-        self.contacts.quiet_ms(agent, self.round.uptime_ms)
+    /// Returns a time for which a holder has made no request that a leader could have granted, directly or through a relay.
+    pub(super) fn quiet_ms(&self, name: &str, lease: &Lease) -> u64 {
+        let direct_ms = self.contacts.quiet_ms(lease.holder, self.round.uptime_ms);
+        self.contacts
+            .relayed_ms(name, self.round.uptime_ms)
+            .map_or(direct_ms, |ms| ms.min(direct_ms))
+    }
+
+    /// Returns whether an agent reports that the holder of a lease shuts down.
+    pub(super) fn reports_departure(&self, agent: AgentId, name: &str) -> bool {
+        let report = self.reports.agents.get(&agent);
+        report.is_some_and(|report| report.departures.iter().any(|own| own == name))
+    }
+
+    /// Returns an agent's address. That of a removed one is empty.
+    pub(super) fn peer(&self, agent: AgentId) -> Peer {
+        let description = self.round.view.cluster.agents.get(&agent).map(|it| &it.description);
+        Peer {
+            address: description.map_or_default(|own| own.address.to_string()),
+            hostname: description.map_or_default(|own| own.hostname.to_string()),
+            uses_tls: description.is_some_and(|own| own.speaks_tls),
+        }
     }
 
     /// Returns whether an agent supports leases, and is not known to be silent. One without a duty sends nothing.
@@ -44,9 +64,10 @@ impl<'a> Context<'_, 'a> {
         report.is_some_and(|report| report.leases.is_empty() || self.is_active(agent))
     }
 
-    /// Returns whether an agent has just made a request.
+    /// Returns whether an agent has just sent a request to this leader.
     pub(super) fn is_active(&self, agent: AgentId) -> bool {
-        self.reports.agents.contains_key(&agent) && self.quiet_ms(agent) < RESPONSE_MS
+        self.reports.agents.contains_key(&agent)
+            && self.contacts.quiet_ms(agent, self.round.uptime_ms) < RESPONSE_MS
     }
 
     pub(super) fn order(&mut self, agent: AgentId, name: &str, order: Order) {

@@ -3,13 +3,15 @@
 use std::sync::Arc;
 
 use platform_state::backups;
-use platform_state::failover::{Command, Lease, Phase};
+use platform_state::failover::{Absence, Command, Lease, Phase};
 use scheduler_core::services;
-use scheduler_core::volumes::failover::{Protected, is_reconciled};
+use scheduler_core::volumes::failover::{Protected, is_reconciled, records_details};
 use statemachine::{AgentId, Time};
-use task_lease::{DURATION_MS, EXPIRY_MS, Order, Peer, Status};
+use task_lease::{EXPIRY_MS, Order, Status};
 
 use super::context::Context;
+use super::holders::{self, Standing};
+use super::relays;
 use super::successors::{self, Avoided};
 use crate::planted;
 
@@ -46,18 +48,29 @@ pub(super) fn advance(
     match lease.phase {
         Phase::Offered | Phase::Held => {
             renew(context, name, lease);
+            relays::order(context, name, lease);
+            let standing = holders::standing(context, name, lease);
             let is_confirmed = matches!(context.status(holder, name), Some(Status::Holding { epoch: own, .. }) if own == epoch);
-            if has_moved || is_lost(context, own, name, lease) {
+            if has_moved || standing == Standing::Lost {
                 context
                     .round
                     .commit(advance(Phase::Revoked { was_held: lease.phase == Phase::Held }));
             } else if lease.phase == Phase::Offered && is_confirmed {
                 context.round.commit(advance(Phase::Held));
+            } else if standing == Standing::Absent(Absence::ShutDown) && lease.successor.is_some() {
+                // Without a successor, nothing fails over, and the containers get their whole grace periods.
+                assign(context, (own, name), (holder, None), None);
+            } else if let Standing::Absent(absence) = standing {
+                note_absence(context, (name, lease), Some(absence));
             } else if has_returned {
                 let successor = successors::review(context, avoided, (own, name), lease);
-                if successor != lease.successor {
+                if successor == lease.successor {
+                    note_absence(context, (name, lease), None);
+                } else {
                     assign(context, (own, name), (holder, successor), None);
                 }
+            } else if standing == Standing::Silent && lease.absence == Some(Absence::CutOff) {
+                note_absence(context, (name, lease), None);
             }
         }
         Phase::Revoked { .. } | Phase::Expired { .. } if has_returned => {
@@ -82,6 +95,17 @@ pub(super) fn advance(
                 context.order(holder, name, Order::Release { epoch });
             }
         }
+    }
+}
+
+fn note_absence(
+    context: &mut Context<'_, '_>,
+    (name, lease): (&Arc<str>, &Lease),
+    absence: Option<Absence>,
+) {
+    if absence != lease.absence && records_details(context.round.view) {
+        let (name, epoch) = (name.clone(), lease.epoch);
+        context.round.commit(Command::RecordAbsence { name, epoch, absence });
     }
 }
 
@@ -122,14 +146,21 @@ fn assign(
     // The time also exceeds the epochs of a lost history whose agents have not reconnected.
     let epoch = highest.map_or(0, |epoch| epoch.saturating_add(1)).max(now.0);
     let service = own.writers[name].id.as_str().into();
+    let has_left = context.reports_departure(holder, name)
+        || known.get(name).is_some_and(|lease| {
+            lease.holder == holder
+                && holders::standing(context, name, lease) == Standing::Absent(Absence::ShutDown)
+        });
     let lease = Lease {
         epoch,
         at: now,
         service,
         holder,
-        successor,
+        successor: successor.filter(|_| !has_left),
         phase: Phase::Offered,
         preparation: None,
+        trial: None,
+        absence: (has_left && records_details(context.round.view)).then_some(Absence::ShutDown),
     };
     let commands =
         first.into_iter().chain([Command::AssignLease { name: name.clone(), lease }.into()]);
@@ -147,40 +178,13 @@ fn cancellation(context: &Context<'_, '_>, own: &Protected<'_>) -> Option<platfo
 
 /// Grants the holder's latest request, and has the successor grant its requests too.
 fn renew(context: &mut Context<'_, '_>, name: &str, lease: &Lease) {
-    let (agents, epoch) = (&context.round.view.cluster.agents, lease.epoch);
-    let report = context.reports.agents.get(&lease.holder);
+    let (report, epoch) = (context.reports.agents.get(&lease.holder), lease.epoch);
     // A successor that was removed leaves the lease limited, until another takes its place.
-    let successor = lease.successor.map(|id| {
-        let description = agents.get(&id).map(|agent| &agent.description);
-        Peer {
-            address: description.map_or_default(|own| own.address.to_string()),
-            hostname: description.map_or_default(|own| own.hostname.to_string()),
-            uses_tls: description.is_some_and(|own| own.speaks_tls),
-        }
-    });
+    let successor = lease.successor.map(|id| context.peer(id));
     let granted = report.map(|report| report.request);
     context.order(lease.holder, name, Order::Hold { epoch, successor, granted });
     if let Some((successor, report)) = lease.successor.zip(report) {
         context.order(successor, name, Order::Guarantee { epoch, ticket: report.ticket.clone() });
-    }
-}
-
-/// Returns whether a lease has lapsed, or only keeps a writer running that no name or route leads to any more.
-fn is_lost(context: &Context<'_, '_>, own: &Protected<'_>, name: &str, lease: &Lease) -> bool {
-    let Some(successor) = lease.successor.filter(|_| lease.phase == Phase::Held) else {
-        return false;
-    };
-    if context.quiet_ms(lease.holder) < DURATION_MS {
-        return false;
-    }
-    let holder = context.round.view.cluster.agents.get(&lease.holder);
-    match context.status(successor, name) {
-        Some(Status::Guaranteeing { quiet_ms, .. }) if quiet_ms < DURATION_MS => {
-            holder.is_none_or(|agent| agent.unreachable_since.is_some())
-                && context.readiness(own).is_some()
-        }
-        // The successor gets its order only while the holder reports, so it may never have had one.
-        _ => context.responds(successor),
     }
 }
 
@@ -195,7 +199,7 @@ fn expiry(
         Status::Released { epoch, quiet_ms } if epoch == lease.epoch => Some(quiet_ms),
         _ => None,
     };
-    let (now, own_ms) = (context.round.view.now, context.quiet_ms(lease.holder));
+    let (now, own_ms) = (context.round.view.now, context.quiet_ms(name, lease));
     if released_ms(lease.holder).is_some() {
         return Some(now);
     }

@@ -2,9 +2,13 @@
 
 mod contacts;
 mod context;
+mod holders;
 mod leases;
+mod relays;
 mod restores;
 mod successors;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -59,7 +63,8 @@ impl Controller for Failover {
         reports: &Reports,
     ) -> Self::Output {
         let state = round.state;
-        self.contacts.observe(&reports.agents, round.uptime_ms);
+        let exists = |name: &str| state.platform.failover.leases.contains_key(name);
+        self.contacts.observe(&reports.agents, round.uptime_ms, exists);
         self.avoided.expire(round.uptime_ms);
         let all = protected(state, &reports.units);
         let mut context = Context {

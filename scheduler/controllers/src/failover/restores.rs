@@ -5,11 +5,11 @@ use std::sync::Arc;
 use platform_state::backups;
 use platform_state::failover::{Command, Phase};
 use scheduler_core::services;
-use scheduler_core::volumes::failover::{Protected, plan};
+use scheduler_core::volumes::failover::{Protected, plan, records_details};
 
 use super::context::Context;
 
-/// The minimum time between the starts of two restores of a unit.
+/// The minimum time between the starts of two restores of a unit, unless the second goes to a host that has not failed.
 const RETRY_MS: u64 = 60_000;
 
 pub(super) fn advance(context: &mut Context<'_, '_>, own: &Protected<'_>) -> Option<()> {
@@ -19,15 +19,21 @@ pub(super) fn advance(context: &mut Context<'_, '_>, own: &Protected<'_>) -> Opt
             && state.restored_at.is_none_or(|at| at <= lease.at)
             && !context.is_active(lease.holder)
     });
+    is_fenced.then_some(())?;
+    let ready = context.readiness(own)?;
     let mut transfers = state.platform.backups.transfers.values();
     let is_busy = transfers.any(|transfer| {
+        // Below feature level 8, a record counts no earlier failures, so two hosts would take turns without a pause.
+        let may_follow = matches!(transfer.phase, backups::Phase::Failed(_))
+            && !ready.is_retry
+            && records_details(view);
         let is_recent = view.now.since_ms(transfer.at) < RETRY_MS
             && matches!(transfer.source, backups::Source::Backup { .. })
             && own.leases(state).all(|lease| lease.at < transfer.at);
-        (transfer.phase.is_active() || is_recent) && own.is_in(transfer)
+        (transfer.phase.is_active() || is_recent && !may_follow) && own.is_in(transfer)
     });
-    (is_fenced && !is_busy).then_some(())?;
-    let (transfer, failover) = plan(view, &context.reports.units, own, context.readiness(own)?)?;
+    (!is_busy).then_some(())?;
+    let (transfer, failover) = plan((state, view), &context.reports.units, own, ready)?;
     let leases = own.writers.keys().cloned().collect();
     let commands: [platform_state::Command; 2] = [
         backups::Command::StartTransfers { transfers: vec![transfer] }.into(),

@@ -1,10 +1,10 @@
-//! Keeps a successor for each lease that responds, can start its service, and has the capacity for its unit.
+//! Keeps a successor for each lease that responds, can start its service, and can restore its unit.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use platform_state::failover::Lease;
-use scheduler_core::volumes::failover::{Protected, choose_successor};
+use scheduler_core::volumes::failover::{Protected, choose_successor, impossibility};
 use statemachine::AgentId;
 use task_lease::Status;
 
@@ -12,7 +12,7 @@ use super::context::Context;
 
 /// How long a successor may be unsuitable, so that its agent can restart.
 const GRACE_MS: u64 = 10_000;
-/// How long an agent is not chosen again after it has not responded, and after it has rejected the service.
+/// How long an agent is not chosen again after it has not responded, and after it has rejected the service or failed its trial.
 const SILENT_MS: u64 = 60_000;
 const REJECTED_MS: u64 = 600_000;
 
@@ -30,6 +30,7 @@ impl Avoided {
     }
 }
 
+/// Returns `None` also if no failover could follow, so that the lease then stops no writer.
 fn among(
     context: &Context<'_, '_>,
     own: &Protected<'_>,
@@ -37,6 +38,7 @@ fn among(
     is_candidate: impl Fn(AgentId) -> bool,
 ) -> Option<AgentId> {
     let (states, units) = ((context.round.state, context.round.view), &*context.reports.units);
+    impossibility(states, own, holder).is_none().then_some(())?;
     let is_candidate = |agent| context.responds(agent) && is_candidate(agent);
     choose_successor(states, (units, context.all), (own, holder), is_candidate).ok()
 }
@@ -65,7 +67,8 @@ pub(super) fn review(
     let Some(current) = lease.successor else { return choose(context, avoided, own, lease.holder) };
     let is_renewing = context.is_active(current)
         && matches!(context.status(current, name), Some(Status::Guaranteeing { epoch, .. }) if epoch == lease.epoch);
-    let has_rejected = lease.preparation.as_ref().is_some_and(|verdict| verdict.error.is_some());
+    let has_rejected = lease.preparation.as_ref().is_some_and(|verdict| verdict.error.is_some())
+        || lease.trial.as_ref().is_some_and(|trial| trial.error.is_some());
     let is_suitable = is_renewing
         && !has_rejected
         && among(context, own, lease.holder, |agent| agent == current).is_some();
@@ -78,5 +81,8 @@ pub(super) fn review(
         avoided.0.insert((name.clone(), current), context.round.uptime_ms + pause_ms);
     }
     let is_other = |agent| agent != current && !avoided.has(own, agent);
-    among(context, own, lease.holder, is_other).or(is_renewing.then_some(current))
+    let is_possible =
+        || impossibility((context.round.state, context.round.view), own, lease.holder).is_none();
+    among(context, own, lease.holder, is_other)
+        .or_else(|| (is_renewing && is_possible()).then_some(current))
 }

@@ -10,7 +10,7 @@ use crate::event::Event;
 use crate::host::View;
 use crate::model::{Instance, Mismatch, Service, State, StopCause, Uuid, Version};
 use crate::placement::Pinned;
-use crate::volumes::failover::is_fenced;
+use crate::volumes::failover::{is_fenced, is_leased, lease_hold};
 use crate::volumes::group::{former_writer, is_left_behind, restart_remedy};
 use crate::volumes::newest::CopyHold;
 use crate::volumes::restore::{CreationHold, creation_hold, lost_writer};
@@ -46,6 +46,8 @@ pub enum DataHold {
     Taken,
     /// A task on this agent may still write to the exclusive volume.
     Writer { instance: Option<Uuid>, agent: AgentId },
+    /// This agent is out of contact, and a lease decides when its instance has stopped.
+    Leased(AgentId),
     /// The agent with the anonymous volumes of this replica is unavailable.
     Replica { number: u32, agent: AgentId },
     /// This agent, or with `None` one that is not registered, has files of the service and is unavailable.
@@ -115,6 +117,7 @@ impl DataHold {
             Self::Rehearsal => "this cluster is a rehearsal, and the service is not on the cluster network, or writes \
                  to a host path or an external volume that the original may use; deploy it otherwise, or start it as it is with \
                  `mesolith service restart SERVICE`".into(),
+            Self::Leased(agent) => lease_hold(&name(agent)),
             Self::Taken => "another service uses its exclusive external volume".into(),
             Self::Writer { instance: Some(id), agent } => format!(
                 "an instance on {} may still write to the volume; once it cannot, run `mesolith service \
@@ -393,5 +396,8 @@ pub(super) fn writer_hold(
             || matches!(it.condition, Condition::Unreachable(_))
                 && service.policy_of(it.instance).is_exclusive
     })?;
+    if is_leased(service, writer.instance) {
+        return Some(DataHold::Leased(writer.instance.agent));
+    }
     Some(DataHold::Writer { instance: Some(writer.instance.id), agent: writer.instance.agent })
 }

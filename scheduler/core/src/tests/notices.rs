@@ -102,6 +102,7 @@ fn a_failover_reports_its_lost_writes_whatever_the_webhook_selects() {
         saved_at: Time(1000),
         stopped_at: Time(41_000),
         completed_at: Some(Time(60_000)),
+        failures: [].into(),
     };
     let event = failover::Event::FailoverCompleted { transfer: 1, failover: failover.into() };
     let (mut state, event) = (harness.state().clone(), Event::Platform(event.into()));

@@ -164,6 +164,21 @@ body! {
         pub version: String,
     }
 
+    /// What would happen to volumes with `failover` if their host failed now.
+    pub struct FailoverOutlook {
+        /// The index of the stateful instance that has them.
+        pub index: Option<u32>,
+        pub host: Option<String>,
+        /// The host that would restore them. Like the next two fields, it is null if `blocked` is set.
+        pub successor: Option<String>,
+        /// The time of the backup that it would restore.
+        pub saved_at: Option<String>,
+        /// The period of writes that the backup lacks.
+        pub loss_seconds: Option<u64>,
+        /// Why they would not fail over.
+        pub blocked: Option<String>,
+    }
+
     /// Everything about a service.
     pub struct Service {
         #[serde(flatten)]
@@ -187,6 +202,8 @@ body! {
         pub has_stale_files: Option<bool>,
         /// Describes the latest step of autoscaling, with its time and its measurement.
         pub last_scaling: Option<String>,
+        /// For a service with `failover`, what would happen if a host failed now. A stateful service has one for each instance.
+        pub failover: Vec<FailoverOutlook>,
         /// Newest first.
         pub versions: Vec<Version>,
         /// Newest first.

@@ -142,6 +142,7 @@ impl fmt::Display for Report {
                         .map_or_default(|settings| settings.to_string()),
                 ),
                 ("Last scaled", self.service.last_scaling.as_deref().unwrap_or_default()),
+                ("Failover", &super::failover::describe(&self.service.failover)),
                 ("URL", &ingress.urls),
                 ("Traffic", &ingress.traffic),
                 ("Failing", failing.map_or("", String::as_str)),

@@ -10,6 +10,7 @@ mod deploy;
 mod deployments;
 mod differences;
 mod exec;
+mod failover;
 mod field_change;
 mod follow;
 mod import;

@@ -3,6 +3,7 @@
 use platform_state::backups::{Backup, Phase, Source};
 use statemachine::Time;
 
+use super::deployments::redeployed;
 use crate::model::releases::{History, Release};
 use crate::model::{State, Workload};
 use crate::volumes::units::{Part, Unit};
@@ -29,6 +30,11 @@ pub(super) fn latest<'a>(state: &'a State, parts: &[&Part]) -> Option<&'a Backup
             && parts.iter().any(|part| transfer.includes(&part.labels))
     });
     (!is_replaced).then_some(&**backup)
+}
+
+/// Returns the backup that a failover of a unit would restore, however old it is.
+pub fn latest_backup<'a>(state: &'a State, unit: &Unit) -> Option<&'a Backup> {
+    latest(state, &unit.parts.iter().collect::<Vec<_>>())
 }
 
 /// Lists the releases of the projects of a unit's services.
@@ -79,8 +85,11 @@ pub fn next_backup(state: &State, unit: &Unit) -> Option<Time> {
     let volumes = parts.iter().flat_map(|part| part.volumes());
     let failed = volumes.filter_map(|volume| Some(backups.failures.get(&*volume.key())?.at)).max();
     let scheduled = latest(state, &parts).map_or(Time(0), |backup| {
-        let next = backup.at.after_ms(interval_ms);
-        released_at(state, unit).filter(|at| *at > backup.at).map_or(next, |at| at.min(next))
+        let released = released_at(state, unit).filter(|at| *at > backup.at);
+        let ends: Option<Vec<Time>> =
+            redeployed(state, unit, backup).iter().map(|changed| changed.ended_at).collect();
+        let deployed = ends.into_iter().flatten().max();
+        released.into_iter().chain(deployed).fold(backup.at.after_ms(interval_ms), Time::min)
     });
     let retry = failed.map_or(Time(0), |at| at.after_ms(interval_ms / 2));
     (!parts.is_empty()).then_some(scheduled.max(retry))

@@ -63,3 +63,11 @@ pub(crate) fn lacks_lease(state: &State, view: View<'_>, name: &str, agent: Agen
     !is_reconciled(state, view)
         && !lease.is_some_and(|it| it.holder == agent && Some(it.at) >= state.restored_at)
 }
+
+/// Describes the wait for a writer whose lease, and no operator, decides when it has stopped.
+pub(crate) fn lease_hold(agent: &str) -> String {
+    format!(
+        "{agent} is out of contact; the service fails over once its lease has expired, unless the condition \
+         `failover-blocked` names an obstacle"
+    )
+}

@@ -1,14 +1,22 @@
 //! What the automatic restore of a lost host's volumes depends on: their leases, their backup and their successor.
 
+mod attempts;
 mod backup;
+mod deployments;
 mod fencing;
+mod obstacles;
 mod plan;
 mod protected;
+mod protection;
 mod successor;
 
-pub use backup::next_backup;
+pub use attempts::stall_limit_ms;
+pub use backup::{latest_backup, next_backup};
 pub use fencing::{has_diverged, is_reconciled};
-pub(crate) use fencing::{is_abandoned, is_fenced, lacks_lease};
-pub use plan::{Readiness, describe, plan, readiness, timestamp};
+pub(crate) use fencing::{is_abandoned, is_fenced, lacks_lease, lease_hold};
+pub use obstacles::{impossibility, missing_masters, timestamp};
+pub use plan::{Readiness, describe, host_name, plan, readiness, records_details};
+pub(crate) use protected::is_leased;
 pub use protected::{Protected, is_requested, protected};
+pub use protection::{Protection, protection};
 pub use successor::choose_successor;

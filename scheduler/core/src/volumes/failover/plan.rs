@@ -1,21 +1,23 @@
 //! Decides whether a unit can fail over, and plans its restore.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use platform_state::backups::{self, Backup, Transfer};
-use platform_state::failover::{Failover, Phase};
+use platform_state::failover::{Failover, Lease, Phase};
+use statemachine::cluster::FeatureLevel;
 use statemachine::{AgentId, Time};
 use task_lease::EXPIRY_MS;
 
-use super::backup::{latest, newer_release};
-use super::protected::{Protected, is_leased, is_requested};
+use super::attempts::failures;
+use super::obstacles::{check_age, objection, timestamp, usable_backup};
+use super::protected::Protected;
 use super::successor::choose_successor;
 use crate::host::View;
-use crate::model::{Service, State, Workload};
+use crate::model::State;
 use crate::volumes::matching::newest;
 use crate::volumes::transfers::restore_of;
 use crate::volumes::units::{Part, Unit};
-use crate::volumes::users::reservations;
 
 /// What a failover would use.
 #[derive(Clone, Copy, Debug)]
@@ -23,16 +25,12 @@ pub struct Readiness<'a> {
     pub backup: &'a Backup,
     pub holder: AgentId,
     pub target: AgentId,
+    /// Whether a restore of this failover has failed on every suitable host, and so on the target too.
+    pub is_retry: bool,
     /// When the writers stopped, or would stop if their host failed now.
     pub stopped_at: Time,
     /// When the backup is too old, while the host has not failed.
     pub valid_until: Time,
-}
-
-/// Formats a time to the second, in RFC 3339.
-pub fn timestamp(time: Time) -> String {
-    let time = jiff::Timestamp::from_millisecond(i64::try_from(time.0).unwrap_or(i64::MAX));
-    time.unwrap_or(jiff::Timestamp::MAX).strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }
 
 /// Describes the result of a failover.
@@ -40,45 +38,16 @@ pub fn describe(failover: &Failover) -> String {
     failover.describe(timestamp)
 }
 
-/// Returns why a service that mounts a unit's volumes must not be taken from its host.
-fn objection(state: &State, unit: &Unit, service: &Service) -> Option<String> {
-    let (id, spec) = (&service.id, &service.current.spec);
-    let mounting = service.instances.values().filter(|instance| {
-        let mut own = reservations(state, service, instance);
-        own.any(|labels| unit.parts.iter().any(|part| part.labels == *labels))
-    });
-    let running: Vec<_> = mounting.filter(|instance| !instance.is_stopped()).collect();
-    if !is_requested(service) {
-        let writes = spec.needs.is_stateful()
-            || spec.template.written_volumes().next().is_some()
-            || service.has_anonymous_data()
-            || spec.has_homes();
-        let cause = || format!("{id} shares a volume with it and has data, but no `failover`");
-        return (writes && !(service.is_removed && running.is_empty())).then(cause);
-    }
-    if running.iter().any(|instance| instance.is_adopted || !is_leased(service, instance)) {
-        return Some(format!("an instance of {id} may run without a lease; deploy it again"));
-    }
-    let mut replicas = running.iter().filter_map(|instance| instance.replica);
-    replicas.any(|replica| replica.has_volumes && !replica.has_data).then(|| {
-        format!(
-            "{id} has an anonymous volume that is still empty, and so in no backup; give it a name, or list it in \
-             x-mesolith.scratch"
-        )
-    })
+/// Returns whether the journal may have trials, absences and failed restores.
+pub fn records_details(view: View<'_>) -> bool {
+    view.cluster.cluster.feature_level >= FeatureLevel::SAFE_DEFAULTS
 }
 
-/// Returns the backup that a unit's services can run on, or why there is none.
-fn usable_backup<'a>(state: &'a State, unit: &Unit) -> Result<&'a Backup, String> {
-    let parts: Vec<&Part> = unit.parts.iter().collect();
-    let backup = latest(state, &parts).ok_or(
-        "no backup has the current state of all its volumes; see `mesolith backup status`",
-    )?;
-    match newer_release(state, unit, backup) {
-        None => Ok(backup),
-        Some(number) => Err(format!(
-            "its latest backup is from before the end of release {number}, which may migrate its data; a backup follows that release"
-        )),
+/// Returns the name of an agent's host, or its id once it is removed.
+pub fn host_name(view: View<'_>, id: AgentId) -> Arc<str> {
+    match view.cluster.agents.get(&id) {
+        Some(agent) => agent.description.hostname.clone(),
+        None => view.cluster.agent_text(id).into(),
     }
 }
 
@@ -94,16 +63,7 @@ pub fn readiness<'a>(
     if state.is_restore_unconfirmed || state.platform.backups.is_rehearsal() {
         return Err("the masters were restored; see `mesolith backup confirm-restore`".into());
     }
-    if state.platform.backups.displaced_by.is_some() {
-        return Err("another copy of this cluster has taken over its backups".into());
-    }
-    for user in own.unit.users.keys() {
-        let Workload::Service(id) = user else { continue };
-        let service = state.services.get(id);
-        if let Some(cause) = service.and_then(|service| objection(state, own.unit, service)) {
-            return Err(cause);
-        }
-    }
+    objection(state, own.unit).map_or(Ok(()), Err)?;
     let leases: Vec<_> = own.leases(state).collect();
     let first = leases.first().filter(|_| leases.len() == own.writers.len());
     let holder = first.ok_or("its host has no lease yet")?.holder;
@@ -120,24 +80,16 @@ pub fn readiness<'a>(
         let chosen = choose_successor((state, view), (units, all), (own, holder), is_candidate);
         chosen.map_err(|cause| format!("it has no successor: {cause}"))
     };
-    let mut failed = BTreeSet::new();
-    let mut rejection = None;
     for lease in &leases {
-        let Some(successor) = lease.successor else {
+        if lease.successor.is_none() {
             return choose(&|_| true).and(Err("no agent has agreed to be its successor".into()));
-        };
+        }
         if matches!(lease.phase, Phase::Offered | Phase::Revoked { was_held: false }) {
             return Err("its host has not confirmed its lease".into());
         }
-        if let Some(error) = lease.preparation.as_ref().and_then(|verdict| verdict.error.as_ref()) {
-            failed.insert(successor);
-            rejection = Some(format!("its successor cannot start it: {error}"));
-        }
     }
-    let is_usable = |id: AgentId| is_candidate(id) && !failed.contains(&id);
-    let is_successor = |id| is_usable(id) && leases.iter().any(|lease| lease.successor == Some(id));
-    let target = choose(&is_successor).or_else(|_| choose(&is_usable));
-    let target = target.map_err(|cause| rejection.unwrap_or(cause))?;
+    let failed = failures(state, own);
+    let (target, is_retry) = choose_host(view, (&leases, &failed), &is_candidate, &choose)?;
 
     let backup = usable_backup(state, own.unit)?;
     let stops = leases.iter().map(|lease| match lease.phase {
@@ -146,40 +98,62 @@ pub fn readiness<'a>(
         Phase::Offered | Phase::Held => view.now.after_ms(EXPIRY_MS),
     });
     let stopped_at = stops.max().unwrap_or(view.now);
-    if stopped_at.since_ms(backup.at) > max_loss_ms && !crate::planted("MaxLossIgnored") {
-        return Err(format!(
-            "its latest backup, of {}, is older than `max_loss` allows; see `mesolith backup status`",
-            timestamp(backup.at)
-        ));
-    }
+    check_age(backup, stopped_at, max_loss_ms)?;
     let valid_until = backup.at.after_ms(max_loss_ms.saturating_sub(EXPIRY_MS));
-    Ok(Readiness { backup, holder, target, stopped_at, valid_until })
+    Ok(Readiness { backup, holder, target, is_retry, stopped_at, valid_until })
+}
+
+/// Chooses among the hosts with the fewest failed restores: a successor that has not failed its trial, else another host,
+/// else any successor. Returns also whether that host has failed before.
+fn choose_host(
+    view: View<'_>,
+    (leases, failed): (&[&Lease], &BTreeMap<Arc<str>, u32>),
+    is_candidate: &dyn Fn(AgentId) -> bool,
+    choose: &impl Fn(&dyn Fn(AgentId) -> bool) -> Result<AgentId, String>,
+) -> Result<(AgentId, bool), String> {
+    let leases_of = |id: AgentId| leases.iter().filter(move |lease| lease.successor == Some(id));
+    let rejection = |lease: &&Lease| lease.preparation.as_ref()?.error.clone();
+    let has_failed_trial =
+        |lease: &&Lease| lease.trial.as_ref().is_some_and(|it| it.error.is_some());
+    let mut cause = String::new();
+    for limit in failed.values().copied().chain([0]).collect::<BTreeSet<u32>>() {
+        let is_usable = |id: AgentId| {
+            is_candidate(id)
+                && failed.get(&host_name(view, id)).is_none_or(|count| *count <= limit)
+                && leases_of(id).find_map(rejection).is_none()
+        };
+        let is_sound = |id: AgentId| is_usable(id) && !leases_of(id).any(has_failed_trial);
+        let is_successor = |id: AgentId| leases_of(id).next().is_some() && is_sound(id);
+        match choose(&is_successor).or_else(|_| choose(&is_sound)).or_else(|_| choose(&is_usable)) {
+            Ok(target) => return Ok((target, limit > 0)),
+            Err(error) => cause = error,
+        }
+    }
+    let error = leases.iter().find_map(rejection);
+    Err(error.map_or(cause, |error| format!("its successor cannot start it: {error}")))
 }
 
 /// Plans the restore of a unit that is ready.
 pub fn plan(
-    view: View<'_>,
+    (state, view): (&State, View<'_>),
     units: &[Unit],
     own: &Protected<'_>,
     Readiness { backup, holder, target, stopped_at, .. }: Readiness<'_>,
 ) -> Option<(Transfer, Failover)> {
     let parts: Vec<&Part> = own.unit.parts.iter().collect();
     let (_, pairs) = newest(units, &parts, &[backup]).pop()?;
-    let host = |id: AgentId| match view.cluster.agents.get(&id) {
-        Some(agent) => agent.description.hostname.clone(),
-        None => view.cluster.agent_text(id).into(),
-    };
     let services: BTreeSet<&str> =
         own.writers.values().map(|service| service.id.as_str()).collect();
     let failover = Failover {
         services: services.into_iter().map(Into::into).collect(),
         reservations: parts.iter().map(|part| part.labels.to_vec()).collect(),
         former: holder,
-        former_host: host(holder),
-        target_host: host(target),
+        former_host: host_name(view, holder),
+        target_host: host_name(view, target),
         saved_at: backup.at,
         stopped_at,
         completed_at: None,
+        failures: if records_details(view) { failures(state, own) } else { BTreeMap::new() },
     };
     Some((restore_of(backup, pairs, backups::Phase::Copying(target)), failover))
 }

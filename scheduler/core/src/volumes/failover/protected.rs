@@ -52,7 +52,7 @@ pub fn is_requested(service: &Service) -> bool {
 }
 
 /// Returns whether an instance has tasks that need a lease.
-pub(super) fn is_leased(service: &Service, instance: &Instance) -> bool {
+pub(crate) fn is_leased(service: &Service, instance: &Instance) -> bool {
     !instance.is_stopped() && service.version_of(instance).spec.lifecycle.failover.is_some()
 }
 

@@ -1,0 +1,51 @@
+//! Announces that the host is shutting down, so that its services wait for its return instead of failing over.
+
+use std::process::Stdio;
+use std::time::Duration;
+
+use tokio::process::Command;
+use tokio::time::{sleep, timeout};
+
+use super::{Leases, lock};
+
+const SYSTEMD_TIMEOUT: Duration = Duration::from_secs(5);
+/// It covers an election, because the leader may stop with this host.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+impl Leases {
+    /// Returns once the agent may exit. If only the agent stops, its containers keep running, and nothing is announced.
+    pub(crate) async fn announce_shutdown(&self) {
+        let has_duties = !lock(&self.keeper).is_idle();
+        if !has_duties || !is_host_stopping().await {
+            return;
+        }
+        tracing::info!("the host is shutting down; suspending the failover of its services");
+        lock(&self.keeper).leave();
+        self.announced.notify_one();
+        self.changed.notify_one();
+        let confirmation = async {
+            while !self.may_exit() {
+                sleep(POLL_INTERVAL).await;
+            }
+        };
+        if timeout(CONFIRMATION_TIMEOUT, confirmation).await.is_err() {
+            tracing::warn!("no leader has confirmed the shutdown; only successors may know of it");
+        }
+    }
+
+    /// Returns whether the departure is recorded, and the shims give the containers their whole grace periods.
+    fn may_exit(&self) -> bool {
+        let keeper = lock(&self.keeper).clone();
+        let mut deadlines = keeper.deadlines().iter();
+        keeper.has_left()
+            && deadlines.all(|(name, end_ms)| self.file(name).deadline_ms() == *end_ms)
+    }
+}
+
+async fn is_host_stopping() -> bool {
+    let mut command = Command::new("systemctl");
+    command.arg("is-system-running").stdin(Stdio::null()).kill_on_drop(true);
+    let output = timeout(SYSTEMD_TIMEOUT, command.output()).await;
+    matches!(output, Ok(Ok(output)) if output.stdout.trim_ascii() == b"stopping")
+}
