@@ -70,7 +70,7 @@ fn a_volume_is_exposed_until_it_has_a_backup_on_another_disk() {
 #[test]
 fn each_mount_opts_out_by_its_path() {
     for (skipped, count) in [("", 2), ("/a", 1), ("/b/, /a", 0), ("/", 2)] {
-        let mut spec = spec(1);
+        let mut spec = mounting(1, &[], false);
         let container = &mut Arc::make_mut(&mut spec.template).containers[0];
         container.labels.insert("mesolith.backup.skip".into(), skipped.into());
         container.mounts.extend(["/a", "/b"].map(|path| Mount {
@@ -95,6 +95,7 @@ fn a_rehearsal_starts_only_what_the_cluster_network_confines() {
     harness.pass_ms(1000);
     harness.restore(&harness.backup(), true);
     enable_backups(&mut harness, true);
+    run(&mut harness, backups::Command::AbandonAgents {});
     harness.add_agent(super::AGENT, &[]);
     harness.run(20, |harness| assert_eq!(harness.serving("a/worker"), 0));
     assert_reason(&harness, "a/worker", "this cluster is a rehearsal");
