@@ -264,6 +264,9 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
             Evidence::Response { task, route, error } => {
                 it.text("task_id", task).text("route", route).maybe("error", error.as_deref())
             }
+            Evidence::Route { route, error } => {
+                it.text("route", route).maybe("error", error.as_deref())
+            }
             Evidence::Visitors { task, error } => {
                 it.text("task_id", task).maybe("error", error.as_deref())
             }

@@ -142,7 +142,12 @@ impl Step<'_> {
         if has_failed {
             return None;
         }
-        let errors = |it: &Instance| server_errors(&self.scheduler.state, view, service, it);
+        let errors = |it: &Instance| {
+            let own = server_errors(&self.scheduler.state, view, service, it);
+            own.or_else(|| {
+                service.route_errors().map(|route| (route.since, route.cause.to_string()))
+            })
+        };
         // An instance that has not started yet has no output.
         let instance = service
             .instances

@@ -6,7 +6,7 @@ use statemachine::{AgentId, TaskId, Time};
 use task_orders::Order;
 use task_preparation::observation::{Inquiry, Observation, Visits};
 
-use super::watch::{Asked, Visitors, Watch};
+use super::watch::{Asked, Moment, Visitors, Watch};
 use super::{Scheduler, Step};
 use crate::model::{Instance, Path, Workload};
 
@@ -55,20 +55,28 @@ impl Step<'_> {
         deployment?;
         let inbox = watches.get_mut(id).map_or_default(|watch| std::mem::take(&mut watch.inbox));
         for (task, observation) in inbox {
-            match observation {
-                Observation::Data { is_unchanged } => self.record_data(id, task, is_unchanged),
+            let (route, error) = match observation {
+                Observation::Data { is_unchanged } => {
+                    self.record_data(id, task, is_unchanged);
+                    continue;
+                }
                 Observation::Response { route, status } => {
-                    let error = (status >= 500).then(|| format!("responds with {status}"));
-                    self.record_response(id, task, route, error);
+                    (route, (status >= 500).then(|| format!("responds with {status}")))
                 }
                 Observation::NoResponse { route, cause } => {
-                    self.record_response(id, task, route, Some(format!("fails with \"{cause}\"")));
+                    (route, Some(format!("fails with \"{cause}\"")))
                 }
+            };
+            if let Some(labelled) = Moment::of(&route) {
+                self.record_project_route(id, labelled, error);
+            } else {
+                self.record_response(id, task, route, error);
             }
         }
         [
             self.review_visitors(id),
             self.request_routes(id),
+            self.review_project_routes(id),
             self.inspect_data(id),
             self.limit_errors(id),
         ]
@@ -94,6 +102,7 @@ impl Step<'_> {
             inbox: Vec::new(),
             old_tasks: BTreeSet::new(),
             visitors: Visitors::default(),
+            confirmed: BTreeSet::new(),
         });
         let key = (task.clone(), inquiry.route().map(str::to_owned));
         let earlier = watch.asked.get(&key);

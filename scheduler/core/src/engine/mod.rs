@@ -35,6 +35,7 @@ mod overuse;
 mod ownership;
 mod postponed;
 mod preparation;
+mod project_routes;
 mod queue;
 mod ranking;
 mod readiness;

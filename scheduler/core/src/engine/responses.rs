@@ -15,7 +15,7 @@ use crate::services::responses::{ERRORS_LIMIT_MS, new_requests};
 use crate::services::{is_in_contact, passes_checks};
 
 /// The pause between two requests for one route of an instance.
-const PAUSE_MS: u64 = 1000;
+pub(super) const PAUSE_MS: u64 = 1000;
 
 impl Step<'_> {
     /// Records the response of a task of either version, if it differs from the previous one.

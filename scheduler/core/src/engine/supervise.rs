@@ -5,6 +5,7 @@ use statemachine::task::Kill;
 use statemachine::{TaskId, TaskKey, Time};
 
 use super::Step;
+use super::project_routes::Confirmation;
 use crate::event::Event;
 use crate::model::{Instance, Outcome, Path, Rollout, Scale, Service, StopCause, Uuid, Workload};
 use crate::services::{Plan, RECONNECT_GRACE_MS, current_failure, plan, stops_after, withdrawal};
@@ -65,6 +66,7 @@ impl Step<'_> {
         {
             return self.fail_deployment(&service, rollout.deployment, &rejection);
         }
+        self.await_project_routes(&service, &mut plan);
         let launch = plan.launch.take().and_then(|(version, mut demand)| {
             self.steer(key, &mut demand);
             demand.avoidance.prepared = self.scheduler.prepared_agents(id);
@@ -174,6 +176,9 @@ impl Step<'_> {
             return None;
         }
         if plan.is_converged {
+            if let Confirmation::Withheld(due) = self.confirm_routes(service, rollout) {
+                return due;
+            }
             self.record(&Event::RolloutFinished { deployment, service: id });
             return None;
         }

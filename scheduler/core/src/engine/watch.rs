@@ -26,6 +26,29 @@ pub(super) struct Watch {
     /// The tasks of the previous version that were asked. They may have terminated before they respond.
     pub(super) old_tasks: BTreeSet<TaskId>,
     pub(super) visitors: Visitors,
+    /// The routes of the project that have responded since the old instances stopped.
+    pub(super) confirmed: BTreeSet<String>,
+}
+
+/// When a route of the project is requested. It labels the request, because an agent merges those with one name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Moment {
+    Before,
+    After,
+}
+
+impl Moment {
+    /// Names a request for a route. No address contains a space.
+    pub(super) fn label(self, route: &str) -> String {
+        format!("{self:?} {route}")
+    }
+
+    /// Reverses [`Self::label`].
+    pub(super) fn of(label: &str) -> Option<(Self, &str)> {
+        [Self::Before, Self::After]
+            .into_iter()
+            .find_map(|moment| Some((moment, label.strip_prefix(moment.label("").as_str())?)))
+    }
 }
 
 #[derive(Debug)]

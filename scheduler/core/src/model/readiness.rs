@@ -8,6 +8,7 @@ use statemachine::{TaskId, Time};
 
 use super::service::{Instance, Service, Version};
 use super::spec::Spec;
+use super::trial::ServerErrors;
 
 /// Whether each port has accepted a connection, by [`Entrance::port`](crate::template::Entrance::port).
 pub type PortStates = BTreeMap<String, bool>;
@@ -57,6 +58,17 @@ impl Service {
     pub(crate) fn data_users(&self) -> impl Iterator<Item = (&TaskId, bool)> {
         let users = self.trial.iter().flat_map(|trial| &trial.data_users);
         users.map(|(task, is_unchanged)| (task, *is_unchanged))
+    }
+
+    /// Iterates over the routes that must respond before its update finishes, each with its errors.
+    pub(crate) fn required_routes(&self) -> impl Iterator<Item = (&String, Option<&ServerErrors>)> {
+        let all = self.trial.iter().flat_map(|trial| &trial.required);
+        all.map(|(route, errors)| (route, errors.as_ref()))
+    }
+
+    /// Returns the errors of a route that keeps its update from finishing.
+    pub(crate) fn route_errors(&self) -> Option<&ServerErrors> {
+        self.required_routes().find_map(|(_, errors)| errors)
     }
 
     /// Returns the stable version, if `version` has another definition or image.

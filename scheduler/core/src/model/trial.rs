@@ -16,6 +16,9 @@ pub struct Trial {
     pub responses: OrdMap<TaskId, Responses>,
     /// The new tasks that run on the service's data, each with whether it was last seen to have changed nothing.
     pub data_users: OrdMap<TaskId, bool>,
+    /// The routes of its project that must respond before it finishes, each with its errors since the old instances stopped.
+    #[serde(skip_serializing_if = "OrdMap::is_empty")]
+    pub required: OrdMap<String, Option<ServerErrors>>,
 }
 
 /// The latest responses of a new task.
@@ -49,6 +52,8 @@ pub enum Evidence {
     DataUsed { task: TaskId, is_unchanged: bool },
     /// A new task has terminated, and has left the data unchanged.
     DataSpared { task: TaskId },
+    /// A route of the project must respond before the update finishes, and has last had this error.
+    Route { route: String, error: Option<Arc<str>> },
 }
 
 impl Trial {
@@ -106,14 +111,20 @@ impl Trial {
                 self.data_users.insert(task.clone(), *is_unchanged);
             }
             Evidence::DataSpared { task } => drop(self.data_users.remove(task)),
+            Evidence::Route { route, error } => {
+                let errors = continued(self.required.remove(route).flatten(), error);
+                self.required.insert(route.clone(), errors);
+            }
         }
     }
 
-    /// Forgets the responses to visitors, and all responses of the tasks that no longer exist.
+    /// Forgets the responses to visitors, the errors of required routes, and all responses of the tasks that no longer exist.
     pub(crate) fn restart(&mut self, exists: impl Fn(&TaskId) -> bool) {
         let all = std::mem::take(&mut self.responses);
         self.responses = all.into_iter().filter(|(task, _)| exists(task)).collect();
         self.edit_responses(|own| own.visitors = None);
+        self.required =
+            self.required.keys().map(|route| (route.clone(), None::<ServerErrors>)).collect();
     }
 
     fn edit_responses(&mut self, edit: impl Fn(&mut Responses)) {

@@ -12,7 +12,7 @@ use crate::model::{Instance, Service, State};
 use crate::template::Route;
 
 /// The previous version must respond well within the limit for errors, or a dependency that hangs would count against the new one.
-const BASELINE_TIMEOUT_MS: u64 = 5000;
+pub(crate) const BASELINE_TIMEOUT_MS: u64 = 5000;
 
 /// Returns whether the agent of an instance can be asked about it now.
 pub(crate) fn can_inquire(

@@ -27,6 +27,7 @@ mod plan;
 mod ports;
 mod preparation;
 mod prerequisites;
+pub(crate) mod project_routes;
 mod purge;
 pub mod pushed;
 mod reinstatement;

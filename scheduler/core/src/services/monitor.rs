@@ -116,7 +116,8 @@ pub(crate) fn doubt<'a>(
         // The instance of a superseded update is no longer probed, and is about to stop.
         return service.rollout.and(trial.errors_of(task)).map(Doubt::Errors);
     } else if service.rollout.is_none() {
-        return service.recovery().and(trial.errors_of(task)).map(Doubt::Errors);
+        let own = trial.errors_of(task).map(Doubt::Errors);
+        return service.recovery().and(own.or_else(|| service.route_errors().map(Doubt::Route)));
     } else if !is_compared(state, service) || !is_observable(view, service, instance) {
         return None;
     }

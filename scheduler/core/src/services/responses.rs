@@ -13,7 +13,7 @@ use crate::template::{PROBED_PORTS_MAX, Route, RouteProtocol, Template};
 /// How long an instance that receives traffic may keep failing requests.
 pub(crate) const ERRORS_LIMIT_MS: u64 = 10_000;
 /// The first response of a new instance can be slow.
-const RESPONSE_TIMEOUT_MS: u64 = 60_000;
+pub(super) const RESPONSE_TIMEOUT_MS: u64 = 60_000;
 
 /// Why a new instance must not replace the previous version yet.
 #[derive(Clone, Copy, Debug)]
@@ -21,6 +21,8 @@ pub(crate) enum Doubt<'a> {
     /// It has not responded to the route with this address.
     Awaited(&'a str),
     Errors(&'a ServerErrors),
+    /// A route of its project has these errors.
+    Route(&'a ServerErrors),
 }
 
 impl Doubt<'_> {
@@ -28,6 +30,7 @@ impl Doubt<'_> {
         match self {
             Self::Awaited(route) => format!("it has not responded to a request for {route} yet"),
             Self::Errors(errors) => format!("{}, unlike the previous version", errors.cause),
+            Self::Route(errors) => errors.cause.to_string(),
         }
     }
 }

@@ -75,7 +75,11 @@ pub fn status(state: &State, view: View<'_>, service: &Service) -> Status {
             .and_then(|it| Some(DataHold::Replica { number: it.replica?.number, agent: it.agent })),
         absent: absent.map(|it| (it.agent, stays)),
         failover: service.current.spec.lifecycle.failover,
-        probe: (plan.healthy < plan.desired).then(|| failing_probe(state, view, service)).flatten(),
+        probe: if plan.healthy < plan.desired {
+            failing_probe(state, view, service)
+        } else {
+            service.active_rollout().and(service.route_errors()).map(|it| it.cause.clone())
+        },
         desired: plan.desired,
         serving: service
             .instances

@@ -26,6 +26,7 @@ mod operations_generated;
 mod placement;
 mod preemption;
 mod preparation;
+mod project_routes;
 mod projects;
 mod queue;
 mod readiness;
