@@ -62,16 +62,21 @@ pub fn authorize(permissions: &Rights, command: &secrets::Command) -> Result<(),
     }
 }
 
-/// Returns the secrets and files that a release stores, if the principal may store them.
-///
-/// A dry run shows whether a value differs from the stored one, so a release takes only the secrets that the principal
-/// could read in a container anyway.
+/// Returns the secrets and files that a request stores with its definitions, if the principal may store them.
 pub fn contents_of(context: Context<'_>, request: &Request) -> Result<services::Contents, Error> {
     let commands = request.release_parts().map_or(&[][..], |parts| &parts.contents);
+    commands.iter().try_for_each(|command| authorize(context.permissions, command))?;
+    let commands = commands.iter().cloned().map(Into::into).collect();
+    Ok(services::Contents { at: context.view.now, commands })
+}
+
+/// Rejects contents that replace a login to a registry. A dry run shows whether a value differs from the stored one, so it
+/// compares only the secrets that the principal could read in a container anyway.
+pub fn check_logins(context: Context<'_>, contents: &services::Contents) -> Result<(), Error> {
     let mut logins = None;
-    for command in commands {
-        authorize(context.permissions, command)?;
-        if let secrets::Command::SetSecret { name, .. } = command
+    for command in &contents.commands {
+        if let platform_state::Command::Secrets(secrets::Command::SetSecret { name, .. }) = command
+            && context.state.platform.secrets.secrets.contains_key(name)
             && (secrets::is_login(name)
                 || logins.get_or_insert_with(|| pull_secrets(context)).contains(&**name))
         {
@@ -80,8 +85,7 @@ pub fn contents_of(context: Context<'_>, request: &Request) -> Result<services::
             return Err(Error::invalid("/secrets", cause));
         }
     }
-    let commands = commands.iter().cloned().map(Into::into).collect();
-    Ok(services::Contents { at: context.view.now, commands })
+    Ok(())
 }
 
 /// Checks that the secrets and files of a command's definitions exist, and that the principal may use those that it

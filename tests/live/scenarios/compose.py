@@ -217,14 +217,15 @@ def check_secrets(project: Project) -> None:
 
 
 def check_checkouts(project: Project) -> None:
-    """Two projects in directories of the same name stay apart, and a copy is the same project."""
+    """Two projects in directories of the same name stay apart, even with identical files, until one is deployed by its name."""
     shop, blog, copy = (Project(project.hosts, project.hosts.directory / parent / "deploy") for parent in ("store", "blog", "runner"))
     for each, name in ((shop, "shop"), (blog, "blog"), (copy, "shop")):
         each.write({"compose.yaml": json.dumps({"services": {"db": {"image": "plain", "scale": 0, "command": name}}})})
     shop.run("compose", "up", "-d")
     for words in (("up", "-d"), ("down", "-v"), ("stop",), ("rollback",)):
-        assert "was deployed from store/deploy" in blog.run("compose", *words, status=1).stderr
-    assert "no changes" in copy.run("compose", "up", "-d").stderr
+        for other in (blog, copy):
+            assert "was deployed from store/deploy" in other.run("compose", *words, status=1).stderr
+    assert "no changes" in copy.run("compose", "-p", "deploy", "up", "-d").stderr
     copy.write({"compose.yaml": json.dumps({"services": {"renamed": {"image": "plain", "scale": 0}}})})
     copy.run("compose", "up", "-d", "--remove-orphans")
     shop.run("compose", "down", "--remove-orphans")

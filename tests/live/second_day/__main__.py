@@ -35,7 +35,9 @@ def stop_and_start(application: Application) -> None:
 
 
 def check_out_again(application: Application) -> None:
-    application.directory = shutil.copytree(application.directory, application.hosts.directory / "another/checkout" / application.name)
+    # Without Git, a checkout is recognized by the names of its directory and of the parent.
+    parent = application.hosts.directory / "another" / application.directory.parent.name
+    application.directory = shutil.copytree(application.directory, parent / application.name)
     application.compose("up", "--wait")
 
 

@@ -1,4 +1,4 @@
-//! Takes the secrets and the source out of the request for a release, and seals them. Neither goes further in plaintext.
+//! Takes the secrets and the source out of a request with definitions, and seals them. Neither goes further in plaintext.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use platform_state::projects::SOURCE_BYTES_MAX;
 use scheduler_api::types::SecretValue;
-use scheduler_api::{Attachment, Error, ReleaseParts, Request};
+use scheduler_api::{Attachment, Error, ReleaseParts, Request, authorize_any_change};
 use scheduler_core::model::Path;
 use serde_json::value::RawValue;
 
@@ -27,7 +27,8 @@ pub(super) struct Plaintext {
     pub(super) secrets: BTreeMap<String, Bytes>,
 }
 
-/// If a request of the typed API starts a release, attaches its sealed fields, and returns its body without them.
+/// If a request of the typed API starts a release, or defines a group or jobs with secrets, attaches its sealed fields.
+/// Returns its body without them.
 pub(in crate::frontends) async fn detach(
     (master, term): (&Arc<Master>, u64),
     permissions: &Permissions,
@@ -36,6 +37,9 @@ pub(in crate::frontends) async fn detach(
 ) -> Result<Bytes, Error> {
     let project = match (request.method.as_str(), &request.segments()[..]) {
         ("PUT", ["releases", id @ ..]) => source::project(&id.join("/"))?,
+        ("PUT", ["groups", ..] | ["jobs"]) if has_secrets(&body) => {
+            return Box::pin(detach_secrets((master, term), permissions, request, body)).await;
+        }
         _ => return Ok(body),
     };
     let (own, rights) = (project.clone(), permissions.clone());
@@ -46,6 +50,35 @@ pub(in crate::frontends) async fn detach(
     let (plaintext, rest) = split.await.ok_or_else(super::shutting_down)??;
     let is_dry_run = request.flag("dryRun", false)?;
     let parts = plaintext.seal((master, term), permissions, &project, is_dry_run).await?;
+    request.attachment = Some(Attachment::Release(Arc::new(parts)));
+    Ok(rest)
+}
+
+/// Returns whether a body can have the field `secrets`, without parsing it.
+fn has_secrets(body: &[u8]) -> bool {
+    str::from_utf8(body).is_ok_and(|text| text.contains("\"secrets\""))
+}
+
+/// Like [`detach`], for a request that has no source.
+async fn detach_secrets(
+    (master, term): (&Arc<Master>, u64),
+    permissions: &Permissions,
+    request: &mut Request,
+    body: Bytes,
+) -> Result<Bytes, Error> {
+    let (whole, rights) = (body.clone(), permissions.clone());
+    let split = builtin::read(master, move |master, snapshot| {
+        authorize_any_change(snapshot.context(master, &rights))?;
+        Plaintext::split(&whole)
+    });
+    let (plaintext, rest) = split.await.ok_or_else(super::shutting_down)??;
+    if plaintext.secrets.is_empty() {
+        return Ok(body);
+    } else if plaintext.source.is_some() {
+        return Err(Error::invalid("/source", "is stored only with a release"));
+    }
+    let is_dry_run = request.flag("dryRun", false)?;
+    let parts = plaintext.seal_secrets((master, term), permissions, is_dry_run).await?;
     request.attachment = Some(Attachment::Release(Arc::new(parts)));
     Ok(rest)
 }
@@ -74,12 +107,10 @@ impl Plaintext {
         Ok((Self { source, secrets }, serde_json::to_vec(&fields).unwrap_or_default().into()))
     }
 
-    /// Seals the values. It stores none of them.
-    pub(super) async fn seal(
+    async fn seal_secrets(
         &self,
         leader: (&Master, u64),
         permissions: &Permissions,
-        project: &Path,
         is_dry_run: bool,
     ) -> Result<ReleaseParts, Error> {
         let mut parts = ReleaseParts::default();
@@ -92,6 +123,18 @@ impl Plaintext {
                 .push(secrets::of_release(leader, permissions, (name, value), is_dry_run).await?);
             parts.bytes += value.len();
         }
+        Ok(parts)
+    }
+
+    /// Seals the values. It stores none of them.
+    pub(super) async fn seal(
+        &self,
+        leader: (&Master, u64),
+        permissions: &Permissions,
+        project: &Path,
+        is_dry_run: bool,
+    ) -> Result<ReleaseParts, Error> {
+        let mut parts = self.seal_secrets(leader, permissions, is_dry_run).await?;
         if let Some(text) = &self.source {
             if text.len() > SOURCE_BYTES_MAX {
                 let cause = format!("must be at most {} MiB", SOURCE_BYTES_MAX >> 20);

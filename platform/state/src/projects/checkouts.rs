@@ -15,7 +15,8 @@ pub struct Checkouts {
     pub repositories: Vec<String>,
     /// The names of the project's directory and of its parent, such as `shop/deploy`.
     pub directories: Vec<String>,
-    /// Hashes of the Compose files with their variables.
+    /// Hashes of Compose files, which a stored record can have. They identify nothing, because two projects can have the same files.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub files: Vec<String>,
 }
 
@@ -28,7 +29,6 @@ impl Checkouts {
             return share(&self.repositories, &other.repositories);
         }
         share(&self.directories, &other.directories)
-            || share(&self.files, &other.files)
             || self.is_clone_of(other)
             || other.is_clone_of(self)
     }
@@ -42,7 +42,7 @@ impl Checkouts {
 
     /// Adds the entries of `other`, and drops the oldest beyond the limit.
     pub fn add(&mut self, other: &Self) {
-        let lists = [&mut self.repositories, &mut self.directories, &mut self.files];
+        let lists = [&mut self.repositories, &mut self.directories];
         for (own, added) in lists.into_iter().zip(other.lists()) {
             for entry in added.iter().take(ENTRIES_MAX) {
                 if !own.contains(entry) {
@@ -66,7 +66,7 @@ impl Checkouts {
         self.entries().all(|entry| (1..=ENTRY_BYTES_MAX).contains(&entry.len()))
     }
 
-    fn lists(&self) -> [&Vec<String>; 3] {
-        [&self.repositories, &self.directories, &self.files]
+    fn lists(&self) -> [&Vec<String>; 2] {
+        [&self.repositories, &self.directories]
     }
 }

@@ -57,7 +57,7 @@ fn checkouts_of_one_project_recognize_each_other() {
         (checkout("", "shop/deploy", "a"), checkout("acme/shop/deploy", "work/deploy", "a"));
     for (first, second, is_same) in [
         (&plain, checkout("", "shop/deploy", "edited"), true),
-        (&plain, checkout("", "copy/deploy", "a"), true),
+        (&plain, checkout("", "copy/deploy", "a"), false),
         (&plain, checkout("acme/shop/deploy", "ci/deploy", "edited"), true),
         (&plain, checkout("", "blog/deploy", "b"), false),
         (&plain, checkout("acme/workshop/deploy", "ci/deploy", "b"), false),
@@ -82,7 +82,7 @@ fn many_checkouts_displace_only_the_oldest_entries() {
         checkout(
             "acme/shop",
             "12/shop 13/shop 14/shop 15/shop 16/shop 17/shop 18/shop 19/shop",
-            "a"
+            ""
         )
     );
 }

@@ -30,7 +30,8 @@ pub(super) struct Basis {
 }
 
 impl Basis {
-    /// Collects what a command names, and what its events affect. A condition can be about a secret.
+    /// Collects what a command names, and what its events affect. A condition can be about a secret, and a change that stores
+    /// secrets counts as conditional.
     pub(super) fn of(
         state: &State,
         command: &Command,

@@ -60,6 +60,8 @@ pub struct Prepared {
     /// Without its body.
     request: Request,
     command: Command,
+    /// The secrets that are stored with it. A release has them in its command.
+    contents: Option<services::Contents>,
     success: Success,
     /// The key, and the stored form of `success`.
     receipt: Option<(Arc<str>, Box<str>)>,
@@ -167,12 +169,14 @@ fn prepare_staged(
     if is_dry_run {
         return Err(success.respond(context, &request, next_run(context.state, &command)));
     }
-    let basis = Basis::of(stored, &command, &events, is_conditional);
+    let contents = release::contents(context, &request, &command).map_err(|it| api.error(it))?;
+    let basis = Basis::of(stored, &command, &events, is_conditional || contents.is_some());
     let receipt = key.map(|it| (it, success.encode()));
     Ok(Box::new(Prepared {
         api,
         request,
         command,
+        contents,
         success,
         receipt,
         basis,
@@ -297,6 +301,16 @@ impl Prepared {
         for (part, request) in parts::of(&self.command, &self.request) {
             data::check_writers(state, &request, &part)?;
         }
+        if let Some(contents) = &self.contents {
+            // A rejection must not follow the first decision.
+            let (staged, _) = services::stage(state, contents)?;
+            match &self.command {
+                Command::Services(own) => drop(services::decide(&staged, view.now, 0, own)?),
+                Command::Jobs(own) => drop(jobs::decide(&staged, view, own)?),
+            }
+            transaction.decide(&services::Command::StoreContents(contents.clone()))?;
+        }
+        let (state, view) = transaction.states();
         match &self.command {
             // Tasks may have ended since the preparation.
             Command::Services(services::Command::Adopt(earlier)) => {

@@ -3,7 +3,7 @@
 use routes::types::{ComposePlan, Composed, ReleasePlan, StartedRelease, TranslatedProject};
 use scheduler_admission::json::timestamp;
 use scheduler_admission::{Command, Context, Error, Request, Response, Translation, secrets};
-use scheduler_core::model::impact::Impact;
+use scheduler_core::model::operations::{Effect, Plan};
 use scheduler_core::services::{self, Proposal};
 use scheduler_core::{Event, State, releases};
 use statemachine::Tag;
@@ -16,13 +16,26 @@ const PREFIX: &str = "plan-";
 /// The parameters that a dry run and its submission need not have in common.
 const INCIDENTAL: [&str; 2] = ["dryRun", "force"];
 
-/// Returns the state with the secrets and files of a release, if it has any.
+/// Returns the state with the secrets and files of a request, if it has any.
 pub(super) fn stage(context: Context<'_>, request: &Request) -> Result<Option<State>, Error> {
     let contents = secrets::contents_of(context, request)?;
     if contents.commands.is_empty() {
         return Ok(None);
     }
-    Ok(Some(releases::stage(context.state, &contents)?.0))
+    secrets::check_logins(context, &contents)?;
+    Ok(Some(services::stage(context.state, &contents)?.0))
+}
+
+/// Returns the secrets of a request whose command does not store them itself, as a release does.
+pub(super) fn contents(
+    context: Context<'_>,
+    request: &Request,
+    command: &Command,
+) -> Result<Option<services::Contents>, Error> {
+    if matches!(command, Command::Services(services::Command::StartRelease(_))) {
+        return Ok(None);
+    }
+    Ok(Some(secrets::contents_of(context, request)?).filter(|own| !own.commands.is_empty()))
 }
 
 /// Replaces the positions in an error with places in the Compose file, if the master has translated one.
@@ -103,8 +116,8 @@ impl Contract {
             (own.kind, &own.request.data, latest.map(|release| release.number))
         });
         // The others follow from the definitions, or pass by themselves.
-        let mut disruptive = admitted.impacts().unwrap_or_default();
-        disruptive.retain(Impact::is_disruptive);
+        let plan = admitted.plan().unwrap_or_default();
+        let disruptive: Vec<&Effect> = plan.disruptive().collect();
         format!("{PREFIX}{}", Tag::of(&(&self.request, replaced, secrets, releases, disruptive)))
     }
 
@@ -114,8 +127,8 @@ impl Contract {
         let (of_jobs, of_services): (Vec<_>, Vec<_>) =
             admitted.events.iter().cloned().partition(|event| event.job().is_some());
         let mut plan = plans::of_services(context, &of_services, Vec::new());
-        if let Some(impacts) = admitted.impacts() {
-            plan.effects = plans::effects(&impacts);
+        if let Some(own) = admitted.plan() {
+            plan.effects = plans::effects(&own.effects);
         }
         let plan = ReleasePlan {
             plan,
@@ -143,8 +156,8 @@ impl<'a> Admitted<'a> {
         }
     }
 
-    fn impacts(self) -> Option<Vec<Impact>> {
-        Some(releases::impacts(self.stored, self.context.view, self.proposal()?, self.events))
+    fn plan(self) -> Option<Plan> {
+        Some(releases::plan(self.stored, self.context.view, self.proposal()?, self.events))
     }
 
     /// Returns the response to a Compose file that the master has translated, in case that no service changes.

@@ -7,7 +7,6 @@ use scheduler_admission::{Body, Context, Error, Intent, Reader, Request};
 use scheduler_core::model::operations::{Backup, Id, Operation, Submission, Target, Work};
 use scheduler_core::model::releases::{Kind, Release};
 use scheduler_core::model::{Path, PathError};
-use scheduler_core::operations::cancel_release;
 use scheduler_core::services::Command;
 
 use super::Route;
@@ -81,10 +80,10 @@ fn show(context: Context<'_>, id: &str) -> Result<types::Operation, Error> {
 
 fn cancel(context: Context<'_>, id: &str) -> Result<Intent, Error> {
     let rights = context.permissions;
-    let command = match find(context, id)? {
+    let id = match find(context, id)? {
         Found::Release(project, release) => {
             context.authorize_releases(&project)?;
-            cancel_release(context.state, &project, release.number)?
+            Id::Release(project, release.number)
         }
         Found::Operation(operation) => {
             let is_author =
@@ -96,10 +95,10 @@ fn cancel(context: Context<'_>, id: &str) -> Result<Intent, Error> {
                 Target::Path(path) => check_change_path(rights, path.as_str()),
             }
             .map_err(Error::Forbidden)?;
-            Command::CancelOperation(Id::Number(operation.number))
+            Id::Number(operation.number)
         }
     };
-    Ok(Intent::services(command, 204, Body::Empty))
+    Ok(Intent::services(Command::CancelOperation(id), 204, Body::Empty))
 }
 
 fn back_up(reader: &Reader<'_>, request: &Request, body: &StartBackup) -> Result<Intent, Error> {

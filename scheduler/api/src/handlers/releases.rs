@@ -124,6 +124,7 @@ fn roll_back(
 ) -> Result<Intent, Error> {
     let (context, project) = (reader.context, project(id)?);
     context.authorize_releases(&project)?;
+    projects::checkout(context, request, &project)?;
     let with_data = body.with_data || body.snapshot_of.is_some();
     if with_data {
         check_change_path(context.permissions, project.as_str()).map_err(Error::Forbidden)?;

@@ -48,6 +48,7 @@ fn remove(
 ) -> Result<Intent, Error> {
     let (context, project) = (reader.context, group(id)?);
     context.authorize_path(&project)?;
+    super::projects::checkout(context, request, &project)?;
     if body.scope == RemovalScope::Everything {
         authorize_owner(context, &project)?;
     }

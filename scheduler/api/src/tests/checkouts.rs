@@ -85,3 +85,17 @@ fn no_checkout_is_recorded_during_an_upgrade() {
     assert_eq!(up(&mut client, &from("shop", false), release(1)).0, 200);
     assert!(client.harness.state().platform.projects.projects.is_empty());
 }
+
+#[test]
+fn a_removal_and_a_rollback_check_their_own_checkout() {
+    let (mut client, shop) = (Client::new(Api::Workloads), from("shop", false));
+    for version in [1, 2] {
+        assert_eq!(up(&mut client, &shop, release(version)).0, 200);
+    }
+    for line in ["POST releases/deploy/rollback", "POST removals/deploy"] {
+        let before = client.harness.state().clone();
+        let (status, error) = client.send(&format!("{line}?{}", from("blog", false)), json!({}));
+        assert!(status == 409 && *client.harness.state() == before, "{error}");
+        assert_eq!(client.send(&format!("{line}?{shop}"), json!({})).0, 200);
+    }
+}

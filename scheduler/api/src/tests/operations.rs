@@ -68,6 +68,8 @@ fn a_release_is_listed_and_cancelled_as_an_operation() {
     let running = client.get("operations")["operations"].take();
     assert!(running.items().len() == 1 && running[0]["id"] == "shop/site@2", "{running}");
     assert_eq!(client.get("operations/shop/site@2")["waits"][0]["code"], "starting");
+    let plan = client.get("operations/shop/site@2")["plan"].take();
+    assert!(plan["effects"][0]["text"].text().contains("web gets a rolling update"), "{plan}");
 
     let cancel = "POST operations/shop/site@2/cancel";
     client.permissions = member("bob", "blog", true);
@@ -80,7 +82,8 @@ fn a_release_is_listed_and_cancelled_as_an_operation() {
     client.permissions = member("ann", "shop", true);
     client.apply(cancel, json!({}));
     assert_eq!(client.get("operations/shop/site@2")["state"], "cancelled");
-    let service = client.get("services/shop/site/web");
-    assert_eq!(service["template"]["containers"][0]["image"]["name"], "web:1");
+    let service = &client.harness.state().services[&scheduler_core::testing::path("shop/site/web")];
+    let running = service.instances.values().map(|instance| service.version_of(instance).at);
+    assert!(service.stable < Some(service.current.at) && running.eq(service.stable));
     assert_eq!(client.send(cancel, json!({})).0, 409);
 }

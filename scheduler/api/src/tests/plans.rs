@@ -243,7 +243,7 @@ fn a_plan_says_what_stops_and_what_goes_offline() {
         ),
         (
             json!({"remove": ["web"]}),
-            "/a/web stops, and is removed; all releases of /a and its stored Compose files are deleted",
+            "service /a/web stops and is removed; the project's stored Compose file and all its releases are deleted",
         ),
     ] {
         let plan = client.plan(UP, body.clone());
@@ -336,5 +336,56 @@ proptest! {
             }
             client.harness.run(seconds, |it| assert_eq!(check(it.state()), Ok(())));
         }
+    }
+}
+
+#[test]
+fn a_cancelled_release_returns_its_secret_unless_a_service_keeps_it() {
+    for has_data in [false, true] {
+        let body = |version| {
+            let mut body = if has_data { with_volume(version) } else { release(version) };
+            container(&mut body)["environment"] = json!({"P": {"secret": SECRET}});
+            body
+        };
+        let mut client = Client::new(Api::Workloads);
+        assert_eq!(client.send_with(UP, &body(1), "old").0, 200);
+        client.settle();
+        assert_eq!(client.send_with(UP, &body(2), "new").0, 200);
+        let has_started = |client: &Client| {
+            let service = &client.harness.state().services[&path("a/web")];
+            service.instances.values().any(|it| it.version == service.current.at && it.is_ready())
+        };
+        for _ in 0..20 {
+            if !has_started(&client) {
+                client.harness.run(1, |_| ());
+            }
+        }
+        assert_eq!(client.send("POST operations/a@2/cancel", json!({})).0, 204);
+        client.settle();
+        assert_eq!(client.get("operations/a@2")["state"], "cancelled");
+        assert_eq!(has_started(&client), has_data);
+        assert_eq!(client.values()[0], if has_data { "new" } else { "old" });
+        assert_eq!(client.harness.serving("a/web"), 1);
+    }
+}
+
+#[test]
+fn a_group_and_a_job_store_their_secret_only_if_they_are_accepted() {
+    let template = with_secret(1)["services"][0]["template"].take();
+    let job = json!({"jobs": [{"name": "a.once", "template": template}]});
+    let mut client = Client::new(Api::Workloads);
+    for (line, body, value) in
+        [("PUT groups/a", with_secret(1), "first"), ("PUT jobs", job, "second")]
+    {
+        let invalid = body.to_string().replace("\"cpus\":0.1", "\"cpus\":-1");
+        let invalid: Value = serde_json::from_str(&invalid).expect("JSON");
+        let before = client.harness.state().clone();
+        assert_eq!(client.send_with(line, &invalid, value).0, 422);
+        assert_eq!(client.send_with(&format!("{line}?dryRun=true"), &body, value).0, 200);
+        assert!(*client.harness.state() == before, "{line}");
+        let (status, response) = client.send_with(line, &body, value);
+        assert!(status < 300, "{response}");
+        client.settle();
+        assert_eq!(client.values(), [value, "first"]);
     }
 }

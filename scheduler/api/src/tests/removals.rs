@@ -144,13 +144,17 @@ fn a_removal_that_keeps_a_volume_supersedes_those_that_would_destroy_it() {
 }
 
 #[test]
-fn a_release_that_may_have_changed_data_is_not_cancelled() {
+fn a_cancelled_release_that_has_not_reached_its_data_returns_to_the_old_version() {
     let mut client = shop();
     let mut db = service(SERVICES[0]);
     db["template"]["containers"][0]["image"]["name"] = "db:2".into();
     assert_eq!(client.send("PUT releases/shop", json!({"services": [db]})).0, 200);
     let (status, error) = client.send("POST operations/shop@2/cancel", Value::Null);
-    assert!(status == 409 && error.to_string().contains("compose rollback"), "{error}");
+    assert_eq!(status, 204, "{error}");
+    client.harness.run(15, |_| ());
+    let db = &client.harness.state().services[&scheduler_core::testing::path("shop/db")];
+    let serving = db.instances.values().filter(|instance| instance.is_ready());
+    assert!(serving.map(|instance| instance.version).eq(db.stable), "{db:?}");
 }
 
 #[test]

@@ -126,14 +126,15 @@ fn each_rollback_undoes_one_deployment() {
 fn the_plan_of_a_rollback_with_data_names_the_volume() {
     let (_, plan) = shop().send(&format!("{ROLL_BACK}?dryRun=true"), json!({"withData": true}));
     let effects = serde_json::from_value::<ReleasePlan>(plan).expect("a plan").plan.effects;
-    assert_eq!(
-        effects.iter().map(|effect| (&*effect.text, effect.disruptive)).collect::<Vec<_>>(),
-        [
-            ("all services of /shop go offline while its volumes are restored", true),
-            ("volume /shop/data returns to the snapshot, which replaces its newer data", true),
-            ("/shop/worker stops, and is removed", true),
-        ]
-    );
+    let expected = [
+        "all services of /shop go offline while its volumes are restored",
+        "volume /shop/data is replaced by its earlier data from ",
+        "service /shop/worker stops and is removed",
+    ];
+    assert_eq!(effects.len(), expected.len(), "{effects:?}");
+    for (effect, text) in effects.iter().zip(expected) {
+        assert!(effect.disruptive && effect.text.starts_with(text), "{effect:?}");
+    }
 }
 
 #[test]

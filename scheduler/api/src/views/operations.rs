@@ -62,11 +62,12 @@ fn may_view_effect(context: Context<'_>, effect: &Effect) -> bool {
 /// Renders the effects of a plan that the principal may view.
 pub fn plan(context: Context<'_>, plan: &Plan) -> OperationPlan {
     let visible = plan.effects.iter().filter(|effect| may_view_effect(context, effect));
-    let effects = visible.map(|effect| {
-        let time = effect.restored_at().map_or_default(|at| format!(" from {}", timestamp(at)));
-        PlannedEffect { text: format!("{effect}{time}"), disruptive: effect.is_disruptive() }
-    });
-    OperationPlan { digest: plan.digest(), effects: effects.collect() }
+    OperationPlan { digest: plan.digest(), effects: visible.map(effect).collect() }
+}
+
+pub(super) fn effect(effect: &Effect) -> PlannedEffect {
+    let time = effect.restored_at().map_or_default(|at| format!(" from {}", timestamp(at)));
+    PlannedEffect { text: format!("{effect}{time}"), disruptive: effect.is_disruptive() }
 }
 
 pub(crate) fn waits(context: Context<'_>, waits: &[Wait]) -> Vec<OperationWait> {
@@ -135,7 +136,7 @@ pub(crate) fn operation(context: Context<'_>, operation: &Operation) -> types::O
     }
 }
 
-/// Renders a release without its waits.
+/// Renders a release without its plan and waits.
 pub(crate) fn release_summary(project: &Path, release: &Release) -> types::Operation {
     let state = match release.stage {
         Stage::Succeeded => OperationState::Succeeded,
@@ -178,5 +179,6 @@ pub(crate) fn release(context: Context<'_>, project: &Path, release: &Release) -
         blocked: false,
         text,
     }));
-    types::Operation { waits, ..release_summary(project, release) }
+    let plan = release.plan.as_deref().map(|stored| plan(context, stored));
+    types::Operation { plan, waits, ..release_summary(project, release) }
 }

@@ -9,11 +9,11 @@ use scheduler_admission::Context;
 use scheduler_admission::json::timestamp;
 use scheduler_core::Event;
 use scheduler_core::jobs::{cron_warnings, split_zone};
-use scheduler_core::model::impact::Impact;
+use scheduler_core::model::operations::Effect;
 use scheduler_core::model::{ActionKind, JobName, JobSpec, Path, Version, Workload};
 use scheduler_core::placement::{Demand, Site, never_fits, prohibition, simulate};
 use scheduler_core::preemption::{is_withheld, select};
-use scheduler_core::services::{forecast, impacts, resize_obstacle};
+use scheduler_core::services::{self, forecast, resize_obstacle};
 use scheduler_core::volumes::{list_of, site};
 
 use super::deployments::kind;
@@ -99,17 +99,13 @@ pub(crate) fn of_services(
     let services: Vec<PlannedService> = services.collect();
     let (steps, fits) =
         (steps.iter().map(|it| marathon::step(it)), services.iter().all(|it| it.reason.is_none()));
-    let effects = effects(&impacts(context.state, &after, events));
+    let effects = effects(&services::effects(context.state, &after, events));
     Plan { steps: steps.collect(), fits, services, ignored_fields, effects }
 }
 
 /// Words the consequences of a change. They name only what its principal may change.
-pub(crate) fn effects(impacts: &[Impact]) -> Vec<PlannedEffect> {
-    let effect = |impact: &Impact| PlannedEffect {
-        text: impact.to_string(),
-        disruptive: impact.is_disruptive(),
-    };
-    impacts.iter().map(effect).collect()
+pub(crate) fn effects(all: &[Effect]) -> Vec<PlannedEffect> {
+    all.iter().map(super::operations::effect).collect()
 }
 
 /// Words what the events of a request would do to jobs.
@@ -118,7 +114,7 @@ pub(crate) fn effects_on_jobs(context: Context<'_>, events: &[Event]) -> Vec<Pla
     for event in events {
         scheduler_core::apply(&mut after, context.view.now, event);
     }
-    effects(&impacts(context.state, &after, events))
+    effects(&services::effects(context.state, &after, events))
 }
 
 /// Describes what a request does to each job that it defines. A dry run also predicts the placement.

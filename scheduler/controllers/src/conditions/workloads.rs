@@ -185,7 +185,7 @@ fn wait(state: &State, view: View<'_>, service: &Service, status: &Status) -> Op
         return Some(Wait::Agent);
     }
     let is_backoff = matches!(status.hold, Some(Hold::Backoff(_)));
-    status.wait(state, view).filter(|_| !is_backoff).or_else(|| {
+    (!is_backoff).then(|| status.wait(state, view)).flatten().or_else(|| {
         let mut agents =
             service.instances.values().filter_map(|it| view.cluster.agents.get(&it.agent));
         let absent = agents.find(|agent| agent.session().is_none())?;

@@ -25,7 +25,7 @@ impl Step<'_> {
         }
         let is_terminal = status.state.is_terminal();
         let is_observed = is_observable(view, service, instance)
-            && !monitor::has_new_cowriter(&self.scheduler.state, service);
+            && !monitor::may_have_unseen_writes(&self.scheduler.state, service);
         let evidence = if is_terminal && is_observed && view.wire.is_data_unchanged(status) {
             is_user.then_some(Evidence::DataSpared { task })
         } else if is_terminal || !is_observed {

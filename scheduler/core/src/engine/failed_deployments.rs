@@ -55,9 +55,21 @@ impl Step<'_> {
         cause
     }
 
-    /// Ends a deployment as failed, and rolls it back if the service's policy says so. A rename whose successor cannot be
-    /// prepared is always rolled back, because the removed service would otherwise stop.
+    /// Fails a deployment because of a service's new instances.
     pub(super) fn fail_deployment(&mut self, service: &Service, id: Uuid, cause: &str) {
+        let stalled = self.stalled_task(service);
+        self.abort_deployment(service, id, cause, stalled);
+    }
+
+    /// Ends a deployment as failed, and rolls it back if the service's policy says so. A rename whose successor cannot be
+    /// prepared is always rolled back, because the removed service would otherwise stop. `stalled` names a task at fault.
+    pub(super) fn abort_deployment(
+        &mut self,
+        service: &Service,
+        id: Uuid,
+        cause: &str,
+        stalled: Option<Event>,
+    ) {
         let seed = self.host.random();
         let (state, view) = (&self.scheduler.state, self.host.view());
         let Some(deployment) = state.deployments.get(&id) else { return };
@@ -75,7 +87,7 @@ impl Step<'_> {
         } else {
             self.end_without_rollback(deployment, culprit, cause, seed)
         };
-        events.extend(self.stalled_task(service));
+        events.extend(stalled);
         events.extend(self.failed_updates(deployment, culprit, cause));
         for event in &events {
             self.record(event);

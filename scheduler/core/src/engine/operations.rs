@@ -1,5 +1,7 @@
 //! Records the stages of operations, and performs their actions.
 
+use std::sync::Arc;
+
 use statemachine::Principal;
 
 use super::Step;
@@ -35,9 +37,18 @@ impl Step<'_> {
         id: &Id,
         author: Option<&Principal>,
     ) -> Result<Reply, Rejection> {
-        let (seed, view) = (self.host.random(), self.host.view());
-        let actions = operations::cancel((&self.scheduler.state, view), seed, id, author)?;
-        self.perform(actions, &self.requester(author)).map(|()| Reply::Done)
+        let cause: Arc<str> =
+            author.map_or_else(|| "on request".into(), |name| format!("by {name}").into());
+        match id {
+            Id::Release(project, number) => self.cancel_release(project, *number, cause)?,
+            Id::Number(number) => {
+                let (seed, view) = (self.host.random(), self.host.view());
+                let actions =
+                    operations::cancel((&self.scheduler.state, view), seed, *number, cause)?;
+                self.perform(actions, &self.requester(author))?;
+            }
+        }
+        Ok(Reply::Done)
     }
 
     fn requester(&self, author: Option<&Principal>) -> Requester {

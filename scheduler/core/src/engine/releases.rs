@@ -1,11 +1,16 @@
 //! Records the stages of releases.
 
+use std::sync::Arc;
+
 use platform_state::backups::{self, Phase};
 use statemachine::Principal;
 
 use super::Step;
 use crate::event::Event;
+use crate::model::operations::Id;
+use crate::model::releases::Stage;
 use crate::model::{Path, Reply};
+use crate::operations::too_late;
 use crate::releases::{self, Move};
 use crate::services::{Proposal, Rejection};
 
@@ -41,6 +46,30 @@ impl Step<'_> {
             is_new: true,
             deployment: started.map(|deployment| (deployment.id, deployment.version)),
         })
+    }
+
+    /// Ends a release, fails its deployment, and returns the secrets that it has set.
+    pub(super) fn cancel_release(
+        &mut self,
+        project: &Path,
+        number: u64,
+        cause: Arc<str>,
+    ) -> Result<(), Rejection> {
+        let (state, id) = (&self.scheduler.state, Id::Release(project.clone(), number));
+        let release = state.projects.get(project).and_then(|history| history.get(number));
+        let release = release.ok_or_else(|| Rejection::NotFound(format!("operation {id}")))?;
+        let release = release.clone();
+        let culprit = releases::culprit(state, &release).map_err(|why| too_late(&id, why))?;
+        if let Some((deployment, service)) = culprit {
+            let cause = format!("release {number} was cancelled {cause}");
+            self.abort_deployment(&service, deployment, &cause, None);
+        }
+        self.record(&Event::release_advanced(project, number, Stage::Cancelled(cause)));
+        let (state, now) = (&self.scheduler.state, self.now());
+        for event in releases::returned_secrets(state, now, project, &release) {
+            self.record(&event);
+        }
+        Ok(())
     }
 
     /// Advances one release of a project, which is then due again. A project without workloads loses its releases.

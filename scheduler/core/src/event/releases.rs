@@ -32,6 +32,7 @@ impl Release {
             fallback: None,
             ended_at: None,
             extractions: Vec::new(),
+            plan: request.plan.clone(),
         }
     }
 }

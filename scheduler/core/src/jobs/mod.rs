@@ -25,7 +25,7 @@ pub use plan::{demand, head, launchable};
 pub(crate) use plan::{demand_of, disk_pauses, due_retries, next_attempt, plan};
 pub(crate) use start::missing_parameter;
 pub use start::{ACTIVE_RUNS_MAX, PARAMETER_BYTES_MAX};
-pub use strays::blocking_stray;
+pub(crate) use strays::blocking_stray;
 pub(crate) use strays::{early_runs, strays};
 pub use trigger::COUNTED_SLOTS_MAX;
 pub use waits::{job_wait, run_wait};

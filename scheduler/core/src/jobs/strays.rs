@@ -44,7 +44,7 @@ pub(crate) fn early_runs(state: &State, agent: &Agent) -> Vec<Event> {
 }
 
 /// Returns one of a job's stray tasks, if they leave no room for another run.
-pub fn blocking_stray<'a>(
+pub(crate) fn blocking_stray<'a>(
     state: &'a State,
     cluster: &'a statemachine::State,
     job: &'a Job,

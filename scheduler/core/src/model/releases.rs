@@ -9,6 +9,7 @@ use statemachine::{Principal, Time};
 
 use super::id::{Path, Uuid};
 use super::job::{JobName, JobSpec};
+use super::operations::Plan;
 use super::service::Version;
 use super::spec::{Scale, Spec};
 
@@ -52,6 +53,9 @@ pub struct Release {
     /// The transfers that extract the data of a rollback, until they may install it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub extractions: Vec<u64>,
+    /// What it was admitted to do. It has none below feature level 8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<Arc<Plan>>,
 }
 
 /// What has caused a release.
@@ -124,6 +128,9 @@ pub struct Request {
     pub known: BTreeSet<Path>,
     /// When the journal had last resumed from a backup at that time.
     pub restored_at: Option<Time>,
+    /// Its plan at that time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub plan: Option<Arc<Plan>>,
 }
 
 /// The complete new definition of a service.

@@ -1,6 +1,6 @@
 //! What each kind of operation implements. All of it is a pure function of the state.
 
-use platform_state::backups::{self, Transfer};
+use platform_state::backups::Transfer;
 
 use super::request::Admitted;
 use super::wait::{Done, Wait};
@@ -94,14 +94,7 @@ impl Context<'_> {
         self,
         transfers: Vec<Transfer>,
     ) -> Result<(Vec<u64>, Action), Rejection> {
-        let command = backups::Command::StartTransfers { transfers };
-        let events = self.state.platform.decide(self.view.now, &command.clone().into())?;
-        let numbers = events.iter().filter_map(|event| match event {
-            platform_state::Event::Backups(backups::Event::TransferStarted { number, .. }) => {
-                Some(*number)
-            }
-            _ => None,
-        });
-        Ok((numbers.collect(), Action::platform(command)))
+        let started = self.state.start_transfers(self.view.now, transfers)?;
+        Ok((started.numbers, Action::platform(started.command)))
     }
 }

@@ -2,16 +2,15 @@
 
 use std::sync::Arc;
 
+use statemachine::Time;
 use statemachine::cluster::FeatureLevel;
-use statemachine::{Principal, Time};
 
 use super::driver::{Action, Context};
 use crate::event::Event;
 use crate::host::{Requester, View};
+use crate::model::State;
 use crate::model::operations::{Id, Operation, Plan, Submission, Target, Verdict, Work};
-use crate::model::releases::Stage;
-use crate::model::{ActionKind, Path, State, Uuid};
-use crate::services::{Command, Rejection, monitor};
+use crate::services::Rejection;
 
 /// The maximum number of running operations with one target.
 const RUNNING_MAX: usize = 8;
@@ -102,77 +101,25 @@ fn ended(number: u64, target: &Target, verdict: Verdict) -> Action {
     Action::Record(Box::new(Event::OperationEnded { number, target: target.clone(), verdict }))
 }
 
-fn too_late(id: &Id, cause: &str) -> Rejection {
+/// Rejects a cancellation.
+pub(crate) fn too_late(id: &Id, cause: &str) -> Rejection {
     Rejection::Conflict(format!("cannot cancel operation {id}: {cause}"))
 }
 
-/// Finds a step that a deployment has started, or a service with data that it has begun to update.
-fn data_changer(state: &State, deployment: Uuid) -> Option<&Path> {
-    let action = state.deployments.get(&deployment)?.actions().find(|action| {
-        state.service(&action.service).is_some_and(|service| {
-            let spec = &service.current.spec;
-            let has_data = monitor::writes_data(&spec.template) || service.has_anonymous_data();
-            let has_begun = service.rollout.is_none() || service.active_rollout().is_some();
-            has_begun
-                && match action.kind {
-                    ActionKind::Start => spec.lifecycle.step,
-                    ActionKind::Restart => spec.lifecycle.step || has_data,
-                    ActionKind::Scale | ActionKind::Stop => false,
-                }
-        })
-    });
-    action.map(|action| &action.service)
-}
-
-/// Returns the command that cancels a release. One that is deploying is rolled back.
-pub fn cancel_release(state: &State, project: &Path, number: u64) -> Result<Command, Rejection> {
-    let id = Id::Release(project.clone(), number);
-    let release = state.projects.get(project).and_then(|history| history.get(number));
-    match &release.ok_or_else(|| Rejection::NotFound(format!("operation {id}")))?.stage {
-        Stage::Deploying(deployment) => match data_changer(state, *deployment) {
-            None => Ok(Command::Rollback(*deployment)),
-            Some(service) => Err(too_late(
-                &id,
-                &format!(
-                    "the new version of {service} may have changed data; `mesolith compose rollback` returns to the \
-                     earlier release, and with --with-data to its data"
-                ),
-            )),
-        },
-        own if own.is_pending() => Ok(Command::CancelOperation(id)),
-        own if own.is_active() => Err(too_late(&id, "it is replacing the project's data")),
-        _ => Err(too_late(&id, "it has ended")),
-    }
-}
-
-/// Returns the actions that cancel an operation.
+/// Returns the actions that cancel an operation other than a release.
 pub(crate) fn cancel(
     (state, view): (&State, View<'_>),
     seed: u64,
-    id: &Id,
-    author: Option<&Principal>,
+    number: u64,
+    cause: Arc<str>,
 ) -> Result<Vec<Action>, Rejection> {
-    let cause: Arc<str> =
-        author.map_or_else(|| "on request".into(), |name| format!("by {name}").into());
-    match id {
-        Id::Release(project, number) => match cancel_release(state, project, *number)? {
-            Command::CancelOperation(_) => {
-                let event = Event::release_advanced(project, *number, Stage::Cancelled(cause));
-                Ok(vec![Action::Record(Box::new(event))])
-            }
-            _ => Err(too_late(id, "its deployment has just started; repeat the command")),
-        },
-        Id::Number(number) => {
-            let operation = state.operations.get(*number);
-            let operation =
-                operation.ok_or_else(|| Rejection::NotFound(format!("operation {id}")))?;
-            if operation.verdict.is_some() {
-                return Err(too_late(id, "it has ended"));
-            }
-            let context = Context { state, view, seed, operation };
-            let mut actions = operation.work.driver().cancel(context)?;
-            actions.push(ended(*number, &operation.target, Verdict::Cancelled(cause)));
-            Ok(actions)
-        }
+    let operation = state.operations.get(number);
+    let operation = operation.ok_or_else(|| Rejection::NotFound(format!("operation {number}")))?;
+    if operation.verdict.is_some() {
+        return Err(too_late(&Id::Number(number), "it has ended"));
     }
+    let context = Context { state, view, seed, operation };
+    let mut actions = operation.work.driver().cancel(context)?;
+    actions.push(ended(number, &operation.target, Verdict::Cancelled(cause)));
+    Ok(actions)
 }

@@ -5,26 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use platform_state::secrets::{self, Name, is_login, normalize};
 use statemachine::Time;
 
-use crate::event::{Event, apply};
 use crate::model::releases::{Content, Request};
 use crate::model::{Path, Spec, State};
-use crate::services::{self, Command, Contents, Rejection};
+use crate::services::{Contents, Rejection};
 
-/// Returns the state that has the contents of a release, and the events that store them. Definitions are admitted against it.
-pub fn stage(state: &State, contents: &Contents) -> Result<(State, Vec<Event>), Rejection> {
-    let (mut staged, mut events) = (state.clone(), Vec::new());
-    for command in &contents.commands {
-        let decision =
-            services::decide(&staged, contents.at, 0, &Command::Platform(command.clone()))?;
-        for event in decision.events {
-            apply(&mut staged, contents.at, &event);
-            events.push(event);
-        }
-    }
-    Ok((staged, events))
-}
-
-fn specs(request: &Request) -> impl Iterator<Item = &Spec> {
+pub(super) fn specs(request: &Request) -> impl Iterator<Item = &Spec> {
     let services = request.services.iter().map(|service| &*service.spec);
     services.chain(request.jobs.iter().map(|(_, job)| &*job.task))
 }

@@ -168,7 +168,7 @@ impl Driver<'_> {
                 }
             }
             Stage::Stopping(_) if release.extractions.is_empty() => {
-                self.start_transfers(Stage::Restoring)?
+                self.restore(Stage::Restoring)?
             }
             Stage::Stopping(_) => {
                 self.check_extractions("the project is stopped, and its data is unchanged")?;
@@ -227,7 +227,7 @@ impl Driver<'_> {
             if view.cluster.cluster.feature_level < FeatureLevel::SAFE_DEFAULTS {
                 return self.stop();
             }
-            self.start_transfers(Stage::Extracting)
+            self.restore(Stage::Extracting)
         } else if request.takes_snapshot {
             Ok(Move::to(
                 Stage::Saving(view.now),
@@ -403,24 +403,14 @@ impl Driver<'_> {
         })
     }
 
-    fn start_transfers(&self, stage: fn(Vec<u64>) -> Stage) -> Result<Move, Rejection> {
+    fn restore(&self, stage: fn(Vec<u64>) -> Stage) -> Result<Move, Rejection> {
         let data =
             self.request.data.as_ref().ok_or_else(|| Rejection::NotFound("its snapshot".into()))?;
         let transfers = snapshot::restores(self.state, self.view, self.project, data)
             .map_err(Rejection::Conflict)?;
-        let command = backups::Command::StartTransfers { transfers };
-        let events = self.state.platform.decide(self.view.now, &command.clone().into())?;
-        let numbers = events.iter().filter_map(|event| match event {
-            platform_state::Event::Backups(backups::Event::TransferStarted { number, .. }) => {
-                Some(*number)
-            }
-            _ => None,
-        });
-        let stage = stage(numbers.collect());
-        Ok(Move {
-            transfers: Some(command),
-            ..Move::to(stage, events.into_iter().map(Event::Platform).collect())
-        })
+        let started = self.state.start_transfers(self.view.now, transfers)?;
+        let events = started.events.into_iter().map(Event::Platform).collect();
+        Ok(Move { transfers: Some(started.command), ..Move::to(stage(started.numbers), events) })
     }
 
     /// Gives the services and jobs their earlier definitions, once all volumes have their earlier data.

@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use statemachine::cluster::FeatureLevel;
 use statemachine::{Principal, Time};
 
+use super::plan::plan;
 use super::progress::{deployment_of, running_steps};
 use super::{checkouts, contents, snapshot};
 use crate::event::{Event, apply};
@@ -11,7 +13,7 @@ use crate::host::View;
 use crate::jobs;
 use crate::model::releases::{History, Kind, Request, Stage, is_alike};
 use crate::model::{Path, Reply, State};
-use crate::services::{Decision, Proposal, Rejection};
+use crate::services::{Decision, Proposal, Rejection, stage};
 use crate::stored::is_retranslated_as;
 
 /// The maximum number of a project's releases that have not ended.
@@ -26,18 +28,19 @@ pub fn decide(
     author: Option<&Principal>,
     restored_at: Option<Time>,
 ) -> Result<Decision, Rejection> {
-    let (staged, mut events) = contents::stage(state, &proposal.contents)?;
+    let (staged, mut events) = stage(state, &proposal.contents)?;
     contents::check_versions(&staged, &proposal.request)?;
     if let Some(checkout) = &proposal.checkout {
         events.extend(checkouts::record(&staged, view, &proposal.project, checkout)?);
     }
-    let decision = decide_staged(&staged, view, seed, proposal, author, restored_at)?;
+    let decision = decide_staged((state, &staged), view, seed, proposal, author, restored_at)?;
     events.extend(decision.events);
     Ok(Decision { events, ..decision })
 }
 
+/// Decides a release on the state that has its contents, which `before` lacks.
 fn decide_staged(
-    state: &State,
+    (before, state): (&State, &State),
     view: View<'_>,
     seed: u64,
     proposal: &Proposal,
@@ -50,7 +53,7 @@ fn decide_staged(
         defined: request.jobs.clone(),
         deleted: request.removed_jobs.clone(),
     };
-    let changes_jobs = !jobs::decide(state, view, &jobs)?.is_empty();
+    let of_jobs = jobs::decide(state, view, &jobs)?;
     snapshot::check(state, view, project, request).map_err(Rejection::Conflict)?;
 
     let (mut events, mut after) = (found(state, project), state.clone());
@@ -65,8 +68,9 @@ fn decide_staged(
             .filter(|source| Some(source) != known)
             .map(|source| Event::ReleaseSourceStored { project: project.clone(), release, source })
     };
-    if let Some(number) =
-        history.current.filter(|_| !changes_jobs && keeps_definitions(state, &history, proposal))
+    if let Some(number) = history
+        .current
+        .filter(|_| of_jobs.is_empty() && keeps_definitions(state, &history, proposal))
     {
         let started =
             deployment.events.iter().any(|event| event.service().is_some()).then_some(deployment);
@@ -84,7 +88,9 @@ fn decide_staged(
     let number = next_number(&after, project);
     events.extend(queue_behind(&history, proposal, number)?);
     let known = state.project_services(project).map(|service| service.id.clone()).collect();
-    let request = Arc::new(Request { known, restored_at, ..request.clone() });
+    let plan = (view.cluster.cluster.feature_level >= FeatureLevel::SAFE_DEFAULTS)
+        .then(|| Arc::new(plan(before, view, proposal, &[deployment.events, of_jobs].concat())));
+    let request = Arc::new(Request { known, restored_at, plan, ..request.clone() });
     events.push(Event::ReleaseRequested {
         project: project.clone(),
         release: number,

@@ -18,6 +18,8 @@ pub enum Command {
     Change(Change),
     /// Records a release of a project, which the leader then carries out.
     StartRelease(Box<Proposal>),
+    /// Stores the secrets of a change that follows in the same journal entry.
+    StoreContents(Contents),
     /// Records an operation, which the leader then carries out.
     StartOperation(Box<Submission>),
     /// Ends an operation, and undoes what its kind can undo.
@@ -125,10 +127,10 @@ pub struct Proposal {
     pub checkout: Option<Checkout>,
 }
 
-/// The secrets, files and records that are stored in the journal entry of a release, or not at all.
+/// The secrets, files and records that are stored in the journal entry of a release or another change, or not at all.
 #[derive(Clone, Debug, Default)]
 pub struct Contents {
-    /// When the release was admitted. It determines the versions of new values, which the definitions pin.
+    /// When the change was admitted. It determines the versions of new values, which the definitions pin.
     pub at: Time,
     pub commands: Vec<platform_state::Command>,
 }
@@ -209,6 +211,7 @@ pub const STEP_CAUSE: &str = "Schedule";
 pub const CAUSES: &[&str] = &[
     "ChangeServices",
     "StartRelease",
+    "StoreContents",
     "StartOperation",
     "CancelOperation",
     "RollBackDeployment",
@@ -235,6 +238,7 @@ impl Command {
         match self {
             Self::Change(_) => "ChangeServices",
             Self::StartRelease(_) => "StartRelease",
+            Self::StoreContents(_) => "StoreContents",
             Self::StartOperation(_) => "StartOperation",
             Self::CancelOperation(_) => "CancelOperation",
             Self::Rollback(_) => "RollBackDeployment",

@@ -7,10 +7,10 @@ use statemachine::Time;
 
 use super::adopt::adopt;
 use super::change::{deploy, reverse};
-use super::command::{Command, Decision, Rejection, Reply};
+use super::command::{Command, Contents, Decision, Rejection, Reply};
 use super::stop::{find, release, stop};
 use super::volumes::{assign, wipe};
-use crate::event::Event;
+use crate::event::{Event, apply};
 use crate::model::{Deployment, Outcome, State, StopCause, Uuid};
 
 /// Decides a command without changing the state, so a dry run can use it too.
@@ -34,6 +34,7 @@ pub fn decide(
         Command::Change(change) => return deploy(state, now, seed, change),
         // This predicts its deployment. The engine records the release itself.
         Command::StartRelease(proposal) => return deploy(state, now, seed, &proposal.change()),
+        Command::StoreContents(contents) => stage(state, contents)?.1,
         // These depend on the cluster's state, so the engine decides them.
         Command::StartOperation(_) | Command::CancelOperation(_) => Vec::new(),
         Command::Adopt(adoption) => return adopt(state, now, seed, adoption),
@@ -92,6 +93,18 @@ pub fn decide(
 
 fn cancellation(deployment: &Deployment) -> Event {
     Event::DeploymentEnded { deployment: deployment.id, outcome: Outcome::Cancelled }
+}
+
+/// Returns the state that has the contents of a change, and the events that store them. Definitions are admitted against it.
+pub fn stage(state: &State, contents: &Contents) -> Result<(State, Vec<Event>), Rejection> {
+    let (mut staged, mut events) = (state.clone(), Vec::new());
+    for command in &contents.commands {
+        for event in decide(&staged, contents.at, 0, &Command::Platform(command.clone()))?.events {
+            apply(&mut staged, contents.at, &event);
+            events.push(event);
+        }
+    }
+    Ok((staged, events))
 }
 
 fn promote(state: &State, deployment: &Deployment) -> Result<Vec<Event>, Rejection> {

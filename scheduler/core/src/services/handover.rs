@@ -138,6 +138,13 @@ fn external_volumes(template: &Template) -> impl Iterator<Item = &String> {
     })
 }
 
+/// Returns whether another definition can write to the data of a template.
+pub(super) fn has_shareable_data(template: &Template) -> bool {
+    template.written_volumes().next().is_some()
+        || template.written_host_paths().next().is_some()
+        || external_volumes(template).next().is_some()
+}
+
 /// Returns whether two definitions write to data that either expects to have alone.
 pub(super) fn shares_data(old: &Spec, new: &Spec) -> bool {
     let is_single = old.update.maximum_surge_ppm == 0 || new.update.maximum_surge_ppm == 0;

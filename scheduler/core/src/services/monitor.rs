@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use statemachine::{Status, TaskState, Time};
 
-use super::handover::{is_heir, shares_data};
+use super::handover::{has_shareable_data, is_heir, shares_data};
 use super::replicas::LAUNCH_FAILED;
 use super::responses::{Doubt, is_observable, new_requests};
 use super::sidecars::has_sidecars;
@@ -238,14 +238,15 @@ pub(crate) fn reaches_data(service: &Service, instance: &Instance, status: &Stat
 
 /// Returns whether something else may have changed a service's data since its stable version ran: a migration step, a job, or
 /// anything at all while it was stopped. That is older than the start of a new instance, so its agent cannot see it.
-pub(crate) fn has_new_cowriter(state: &State, service: &Service) -> bool {
-    let stable = service.stable.unwrap_or_default();
-    let others = service.id.parent().into_iter().flat_map(|id| state.all_project_services(&id));
-    let services =
-        others.filter(|it| it.id != service.id).map(|it| (it.current.at, &it.current.spec));
-    let jobs = state.jobs.values().map(|job| (job.defined_at, &job.spec.task));
-    services.chain(jobs).any(|(at, spec)| at > stable && shares_data(&service.current.spec, spec))
-        || service.versions.range(stable..).any(|(_, version)| version.runs_nothing())
+pub(crate) fn may_have_unseen_writes(state: &State, service: &Service) -> bool {
+    let (stable, spec) = (service.stable.unwrap_or_default(), &service.current.spec);
+    let is_new_writer = |at: Time, other: &Spec| at > stable && shares_data(spec, other);
+    let mut others = service.id.parent().into_iter().flat_map(|id| state.all_project_services(&id));
+    service.versions.range(stable..).any(|(_, version)| version.runs_nothing())
+        || others.any(|it| it.id != service.id && is_new_writer(it.current.at, &it.current.spec))
+        // A job of any project can mount a volume or a host path, but no anonymous volume.
+        || has_shareable_data(&spec.template)
+            && state.jobs.values().any(|job| is_new_writer(job.defined_at, &job.spec.task))
 }
 
 /// Returns the only instance that runs a new version on the data, if it has never served and was last seen to have changed

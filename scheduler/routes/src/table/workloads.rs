@@ -46,7 +46,8 @@ routes! {
     /// Delete the records, removed definitions, host names and group of a project that has no service or job
     DELETE_PROJECT = DELETE "projects/{id}", () => () | Plan, Member, LARGE, Replayed;
     /// Remove services and jobs of a project, and then the volumes and other objects that the request selects
-    REMOVE_PROJECT = POST "removals/{id}" [plan], RemoveProject => StartedOperation | OperationPlan, Member, LARGE, Replayed;
+    REMOVE_PROJECT = POST "removals/{id}" [plan, checkout],
+        RemoveProject => StartedOperation | OperationPlan, Member, LARGE, Replayed;
     /// Start an isolated copy of a project on one of its backups
     COPY_PROJECT = POST "copies/{id}" [plan], CopyProject => StartedOperation | OperationPlan, Member, LARGE, Replayed;
 
@@ -56,7 +57,8 @@ routes! {
     START_RELEASE = PUT "releases/{id}" [force, sharesWith, recreate, renew, noRecreate, checkout],
         DefineRelease => StartedRelease | ReleasePlan, Member, LARGE, Replayed;
     /// Start a release that restores an earlier one
-    ROLL_BACK_RELEASE = POST "releases/{id}/rollback", RollBackRelease => StartedRelease | ReleasePlan, Member, LARGE, Replayed;
+    ROLL_BACK_RELEASE = POST "releases/{id}/rollback" [checkout],
+        RollBackRelease => StartedRelease | ReleasePlan, Member, LARGE, Replayed;
 
     /// Create or replace a list of Marathon apps
     MARATHON_APPS = PUT "marathon/apps" [force, forceUnsatisfiable, destroyVolumes], Value => Started | Plan, Member, LARGE, Replayed;

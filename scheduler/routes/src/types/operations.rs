@@ -69,7 +69,7 @@ body! {
         pub ended_at: Option<String>,
         /// Why it has not succeeded.
         pub cause: Option<String>,
-        /// Null for a release.
+        /// Null for a release that was requested below feature level 8.
         pub plan: Option<OperationPlan>,
         pub waits: Vec<OperationWait>,
         /// One line for each part that is complete.

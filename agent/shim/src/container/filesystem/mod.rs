@@ -153,7 +153,7 @@ impl FileSystem {
         })
     }
 
-    /// Returns the host paths of all writable mounts, whoever chose them, each with its mount point.
+    /// Returns the host paths of all writable mounts, including those that the agent adds, each with its mount point.
     pub fn writable_mounts(&self) -> impl Iterator<Item = (&Path, &Path)> {
         self.mounts.iter().filter(|mount| !mount.is_read_only).filter_map(|mount| {
             match &mount.source {

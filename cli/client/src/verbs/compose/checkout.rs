@@ -1,39 +1,36 @@
 //! Describes the directory of a project to the masters, which reject the changes from another project of the same name.
 
-use std::collections::BTreeMap;
 use std::fs::read_to_string;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use compose::{Names, Project};
 use platform_state::projects::Checkouts;
+use routes::Endpoint;
 use scheduler_core::services::Checkout;
 use serde_json::json;
 
 use super::project::ProjectFlags;
 use crate::client::Leader;
 
-/// The variables that differ between the checkouts of one project.
-const LOCAL_VARIABLES: [&str; 3] = ["HOME", "PWD", "COMPOSE_PROJECT_NAME"];
-/// The number of hexadecimal digits that identify the files.
-const HASH_DIGITS: usize = 16;
-
 /// Returns the value of the parameter `checkout`.
 pub(super) fn describe(project: &Project) -> String {
     let directory = Path::new(&project.directory);
     let directory = directory.canonicalize().unwrap_or_else(|_| directory.into());
-    let source = &project.source;
-    let variables =
-        source.variables.iter().filter(|(name, _)| !LOCAL_VARIABLES.contains(&name.as_str()));
-    let mut texts: Vec<_> = source.documents.values().chain(source.env_files.values()).collect();
-    texts.sort();
-    let files = json!([texts, variables.collect::<BTreeMap<_, _>>()]).to_string();
     let identity = Checkouts {
         repositories: Vec::from_iter(repository(&directory)),
         directories: Vec::from_iter(last_names(&directory.to_string_lossy())),
-        files: vec![pki::fingerprint(files.as_bytes())[..HASH_DIGITS].into()],
+        ..Checkouts::default()
     };
     json!(Checkout { identity, named: project.is_named }).to_string()
+}
+
+/// Has the masters check, as part of a change, the checkout of the files that the flags select.
+pub(super) fn attach<R>(change: Endpoint<(), R>, flags: &ProjectFlags) -> Endpoint<(), R> {
+    match flags.load_if_any() {
+        Ok(Some(project)) => change.query("checkout", &describe(&project)),
+        _ => change,
+    }
 }
 
 /// Fails if a project has only its directory's name in common with the deployed one.

@@ -8,6 +8,7 @@ use compose::Names;
 use images::pack::cluster_name;
 use routes::types::{Declared, RemovalScope, RemoveProject, RemovedImages, RemovedVolumes};
 
+use super::checkout;
 use super::control::GracePeriod;
 use super::project::ProjectFlags;
 use super::seeds::volumes_of;
@@ -149,7 +150,7 @@ async fn remove(
         }
         request.declared = Some(declared);
     }
-    let submission = routes::REMOVE_PROJECT.at(&group).with(&request);
+    let submission = checkout::attach(routes::REMOVE_PROJECT.at(&group).with(&request), flags);
     if is_dry_run {
         operation::dry_run(leader, submission).await?;
     } else {

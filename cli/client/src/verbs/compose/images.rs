@@ -209,7 +209,9 @@ impl Pull {
                 continue;
             }
             let mut image = template::Image { name: name.into(), ..template::Image::default() };
-            logins::add(leader, &names, vec![&mut image], self.login.stores()).await?;
+            for login in logins::add(leader, &names, vec![&mut image], self.login.stores()).await? {
+                login.store(leader).await?;
+            }
             match pulled.pull(&image, self.quiet).await {
                 Err(error) if has_build || self.ignore_pull_failures => {
                     say(&format!("warning: {error:#}"));
@@ -231,7 +233,7 @@ async fn follow_tags(
     leader: &Leader,
     names: &Names,
     workloads: &mut [Workload],
-    policy: Policy,
+    (policy, logins): (Policy, &mut Vec<logins::Pending>),
 ) -> anyhow::Result<()> {
     let (mut pulled, mut seen) = (Pulled::read(leader, names).await?, BTreeSet::new());
     for image in workloads.iter_mut().filter_map(|it| it.container_mut().image.as_deref()) {
@@ -245,6 +247,11 @@ async fn follow_tags(
                 image.name
             ));
         } else {
+            if let Some(index) =
+                logins.iter().position(|it| image.pull_secret.as_ref() == Some(&it.name))
+            {
+                logins.swap_remove(index).store(leader).await?;
+            }
             pulled.pull(image, policy.flags.quiet_pull).await?;
         }
     }
@@ -255,13 +262,14 @@ async fn follow_tags(
 }
 
 /// Builds what the workloads lack, names each pushed image by its id, and adds the logins for the other images.
+/// Returns the logins that no pull has had to store.
 pub(super) async fn resolve(
     leader: &Leader,
     project: &Project,
     namespace: Option<&str>,
     workloads: &mut [Workload],
     policy: Policy,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<Vec<logins::Pending>> {
     let mut store = Store::read(leader, project, namespace, policy.flags).await?;
     let containers = workloads.iter_mut().map(Workload::container_mut);
     let images: Vec<_> =
@@ -296,17 +304,17 @@ pub(super) async fn resolve(
     }
     let stores = !policy.is_dry_run && policy.flags.login.stores();
     let names = Names::new(namespace, &project.name);
-    logins::add(leader, &names, others, stores).await?;
+    let mut pending = logins::add(leader, &names, others, stores).await?;
     for workload in &*workloads {
         workload.check_pull_policy(|name| Reference::of_image(name).is_some())?;
     }
-    follow_tags(leader, &names, workloads, policy).await?;
+    follow_tags(leader, &names, workloads, (policy, &mut pending)).await?;
     let unbuilt = project.builds().0.into_iter().filter(|it| !built.contains_key(&it.image));
     let unbuilt: Vec<&Image> = unbuilt.filter_map(|it| store.find(&it.image)).collect();
     for workload in workloads.iter_mut().filter(|it| it.kind.is_service()) {
         keep_restored(leader, workload, &unbuilt).await?;
     }
-    Ok(())
+    Ok(pending)
 }
 
 /// Keeps the image that a rollback has restored, because the tag still names the one that it undid.

@@ -41,43 +41,66 @@ impl LoginFlags {
     }
 }
 
-/// Gives each image the project's secret for its registry, if there is one. With `stores`, it first sets those secrets
-/// to the user's logins.
+/// A login of the user that is yet to be stored.
+pub(super) struct Pending {
+    pub(super) name: String,
+    pub(super) value: Vec<u8>,
+    /// Whether the secret does not exist, so that the request with the definitions can create it.
+    pub(super) is_new: bool,
+    registry: String,
+}
+
+impl Pending {
+    /// Stores it in a request of its own.
+    pub(super) async fn store(&self, leader: &Leader) -> anyhow::Result<()> {
+        let request = routes::SET_SECRET.at(&self.name).query("deploy", &false);
+        let stored = leader.call(request.with_bytes(self.value.clone())).await;
+        stored.context("cannot store your Docker login")?;
+        self.announce();
+        Ok(())
+    }
+
+    /// Reports that it was stored, if it is new.
+    pub(super) fn announce(&self) {
+        if self.is_new {
+            say(&format!("stored your login for {} as the secret {}", self.registry, self.name));
+        }
+    }
+}
+
+/// Gives each image the project's secret for its registry, if there is one. With `stores`, that includes the user's logins,
+/// which it returns.
 pub(super) async fn add(
     leader: &Leader,
     names: &Names,
     images: Vec<&mut Image>,
     stores: bool,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<Vec<Pending>> {
     let mut registries: BTreeMap<String, Vec<&mut Image>> = BTreeMap::new();
     for image in images {
         if let Some(registry) = registry_of(&image.name) {
             registries.entry(registry).or_default().push(image);
         }
     }
+    let mut pending = Vec::new();
     if registries.is_empty() {
-        return Ok(());
+        return Ok(pending);
     }
     let Secrets { secrets } = leader.call(routes::SECRETS).await?;
     let configs = if stores { configs() } else { Vec::new() };
     for (registry, images) in registries {
         let name = login_name(names.group().trim_start_matches('/'), &registry);
         let exists = secrets.iter().any(|it| it.name == name);
-        match configs.iter().find_map(|it| login(it, &registry)) {
+        let found = configs.iter().find_map(|it| login(it, &registry));
+        match found {
             Some(login) => {
                 let value = json!({"auths": {&registry: entry(login)}}).to_string();
-                leader
-                    .call(
-                        routes::SET_SECRET
-                            .at(&name)
-                            .query("deploy", &false)
-                            .with_bytes(value.into()),
-                    )
-                    .await
-                    .context("cannot store your Docker login")?;
-                if !exists {
-                    say(&format!("stored your login for {registry} as the secret {name}"));
-                }
+                pending.push(Pending {
+                    name: name.clone(),
+                    value: value.into(),
+                    is_new: !exists,
+                    registry,
+                });
             }
             None if exists => {}
             None => continue,
@@ -86,7 +109,7 @@ pub(super) async fn add(
             image.pull_secret = Some(name.clone());
         }
     }
-    Ok(())
+    Ok(pending)
 }
 
 /// Returns the registry of an image, unless it is pushed. A login also lifts Docker Hub's limit on public images.

@@ -98,17 +98,9 @@ enum Verb {
 
 impl Verb {
     /// Rejects a command that could change another project with the same name.
-    async fn check_checkout(
-        &self,
-        (leader, waiting): (&Leader, &Leader),
-        flags: &ProjectFlags,
-    ) -> anyhow::Result<()> {
+    async fn check_checkout(&self, leader: &Leader, flags: &ProjectFlags) -> anyhow::Result<()> {
         match self {
-            Self::Down(_) | Self::Rollback(_) => {
-                Box::pin(checkout::check_files(waiting, flags)).await
-            }
-            Self::Rm(_)
-            | Self::Run(_)
+            Self::Run(_)
             | Self::Stop(_)
             | Self::Start(_)
             | Self::Kill(_)
@@ -118,7 +110,7 @@ impl Verb {
             | Self::Cp(_)
             | Self::Pull(_)
             | Self::Build(_) => Box::pin(checkout::check_files(leader, flags)).await,
-            // `up` checks the project that it has loaded, and the others change nothing.
+            // `up`, `down`, `rm` and `rollback` send the checkout with their change, and the others change nothing.
             _ => Ok(()),
         }
     }
@@ -128,9 +120,9 @@ impl Compose {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let (leader, project) = (&self.masters.leader(), &self.project);
         // A pipeline should not fail because of a slow election.
-        let waiting = &leader.clone().with_election_timeout(releases::OUTAGE_TIMEOUT);
+        let waiting = &leader.clone().with_election_timeout(super::operation::OUTAGE_TIMEOUT);
         block_on(Box::pin(async {
-            self.verb.check_checkout((leader, waiting), project).await?;
+            self.verb.check_checkout(leader, project).await?;
             match self.verb {
                 Verb::Up(verb) => {
                     Box::pin(verb.run(waiting, project)).await.context("cannot deploy the project")

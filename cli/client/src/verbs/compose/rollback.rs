@@ -6,12 +6,13 @@ use clap::Args;
 use routes::types::{ErrorCode, ReleasePlan, RollBackRelease};
 
 use super::project::ProjectFlags;
-use super::releases;
 use super::submission::PLANS_MAX;
 use super::up::Timeout;
 use super::waits::await_removal;
+use super::{checkout, releases};
 use crate::client::{Leader, ServiceError};
 use crate::say::say;
+use crate::verbs::operation;
 
 /// Return to the last release that succeeded before the latest one
 ///
@@ -53,7 +54,9 @@ impl Rollback {
         leader.check_supported().await?;
         let Self { to, with_data, snapshot_of, interrupt, .. } = self;
         let mut body = RollBackRelease { to, with_data, snapshot_of, interrupt };
-        let route = |body: &RollBackRelease| routes::ROLL_BACK_RELEASE.at(&group).with(body);
+        let route = |body: &RollBackRelease| {
+            checkout::attach(routes::ROLL_BACK_RELEASE.at(&group).with(body), flags)
+        };
         let plan = |body: RollBackRelease| {
             leader.call_as::<ReleasePlan>(route(&body).query("dryRun", &true).request)
         };
@@ -89,7 +92,8 @@ impl Rollback {
             leader.call(route(&body)).await?
         };
         releases::announce(&planned);
-        let code = releases::follow(leader, &group, &started, self.timeout.flags()).await?;
+        let code =
+            operation::follow_release(leader, &group, &started, self.timeout.flags()).await?;
         if code == ExitCode::SUCCESS {
             let deployed = flags.deployed(leader).await?;
             await_removal(leader, &deployed.leaving().collect::<Vec<_>>(), self.timeout.duration())

@@ -137,7 +137,9 @@ impl Run {
             let target = Target { skips_dependencies: true, ..target };
             stacks.push(Stack::prepare(leader, &project, target, policy.repeated()).await?);
         }
-        for stack in &stacks {
+        let is_atomic = leader.call(routes::VOLUMES).await?.has_level_8;
+        for stack in &mut stacks {
+            stack.carries_secrets = is_atomic;
             stack.validate(leader).await?;
         }
         for stack in &stacks {
@@ -154,6 +156,7 @@ impl Run {
         let last = stacks.last().and_then(|it| Some((it, it.workloads.last()?)));
         let (stack, own) = last.context("the service does not exist")?;
         stack.define_jobs(leader, &[own], false).await?;
+        stack.announce_logins();
         if self.detach {
             say(&format!("the job is {id}"));
             return job::start(leader, &id, "", true).await;

@@ -16,6 +16,7 @@ use routes::types::{
 use serde_json::json;
 
 use super::images::{self, Policy};
+use super::logins::Pending;
 use super::project::warn;
 use super::seeds::{add_files, read_existing};
 use crate::client::{Leader, ServiceError};
@@ -36,7 +37,11 @@ pub(super) struct Stack {
     /// See [`Target::is_lenient`].
     pub(super) is_lenient: bool,
     files: Files,
+    /// They include the new logins.
     secrets: Vec<(String, Vec<u8>)>,
+    logins: Vec<Pending>,
+    /// Whether its requests for a group or for jobs have the values of its secrets.
+    pub(super) carries_secrets: bool,
     /// Further query parameters of the deployment.
     pub(super) parameters: Vec<(&'static str, String)>,
 }
@@ -68,10 +73,13 @@ impl Stack {
         application.notes.iter().for_each(|it| say(&it.to_string()));
         let (mut workloads, mut files) = (application.workloads, Files::default());
         workloads.iter_mut().try_for_each(|it| add_files(it, &target.existing, &mut files))?;
-        let secrets =
+        let mut secrets: Vec<_> =
             application.secrets.into_iter().map(read_secret).collect::<anyhow::Result<_>>()?;
         let namespace = target.namespace.as_deref();
-        Box::pin(images::resolve(leader, project, namespace, &mut workloads, policy)).await?;
+        let logins =
+            Box::pin(images::resolve(leader, project, namespace, &mut workloads, policy)).await?;
+        let new = logins.iter().filter(|login| login.is_new);
+        secrets.extend(new.map(|login| (login.name.clone(), login.value.clone())));
         let others = project.service_names.iter().map(|name| names.service(name));
         let others = others.filter(|id| workloads.iter().all(|selected| selected.id != *id));
         let (group, shares_with) = (names.group(), others.collect());
@@ -85,6 +93,8 @@ impl Stack {
             is_lenient,
             files,
             secrets,
+            logins,
+            carries_secrets: false,
             parameters: Vec::new(),
         })
     }
@@ -93,12 +103,20 @@ impl Stack {
         self.workloads.iter().filter(|it| it.kind.is_service()).collect()
     }
 
+    /// Returns a body with the definitions of some workloads under `key`.
+    fn body(&self, key: &str, workloads: &[&Workload]) -> String {
+        let mut body = json!({key: definitions(workloads)});
+        if self.carries_secrets && !self.secrets.is_empty() {
+            body["secrets"] = json!(self.secret_values());
+        }
+        body.to_string()
+    }
+
     fn submission(&self, services: &[&Workload]) -> Submission {
-        let body = json!({"services": definitions(services)});
         let change = routes::DEFINE_GROUP
             .at(&self.group)
             .query("origin", &"compose")
-            .with_bytes(body.to_string().into());
+            .with_bytes(self.body("services", services).into());
         Submission::new(self.with_parameters(change))
     }
 
@@ -181,6 +199,9 @@ impl Stack {
             print_warnings(&self.plan(leader, &services).await?);
             self.define_jobs(leader, &jobs, true).await
         };
+        if self.carries_secrets {
+            return Box::pin(check).await;
+        }
         Box::pin(self.with_new_secrets(leader, check)).await
     }
 
@@ -194,14 +215,27 @@ impl Stack {
         flags.deploy(leader, &[self.submission(&self.services())]).await
     }
 
-    /// Uploads the files. The masters delete those that no definition comes to use.
+    /// Stores what no request with definitions can carry: the files, and the logins that replace earlier ones. The masters
+    /// delete the files that no definition comes to use.
     pub(super) async fn upload(&self, leader: &Leader) -> anyhow::Result<()> {
-        self.files.upload(leader).await
+        self.files.upload(leader).await?;
+        for login in self.logins.iter().filter(|login| !login.is_new) {
+            login.store(leader).await?;
+        }
+        Ok(())
     }
 
-    /// Uploads the files and stores the secrets that differ. No service changes until it is deployed.
+    /// Reports the new logins, once a request has stored them.
+    pub(super) fn announce_logins(&self) {
+        self.logins.iter().for_each(Pending::announce);
+    }
+
+    /// Uploads the files and stores the secrets that its requests lack. No service changes until it is deployed.
     pub(super) async fn store(&self, leader: &Leader) -> anyhow::Result<()> {
         self.upload(leader).await?;
+        if self.carries_secrets {
+            return Ok(());
+        }
         store_secrets(leader, &self.secrets.iter().collect::<Vec<_>>()).await
     }
 
@@ -215,7 +249,7 @@ impl Stack {
         if jobs.is_empty() {
             return Ok(());
         }
-        let body = json!({"jobs": definitions(jobs)}).to_string();
+        let body = self.body("jobs", jobs);
         let mut change = routes::DEFINE_JOBS
             .query("dryRun", &is_dry_run)
             .query("origin", &"compose")

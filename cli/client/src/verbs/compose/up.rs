@@ -22,6 +22,7 @@ use crate::client::Leader;
 use crate::say::say;
 use crate::verbs::backups::{unkept, warn_of_exposure};
 use crate::verbs::ingress::report::announce;
+use crate::verbs::operation;
 use crate::verbs::service::{WaitFlags, ensure_allowed};
 
 /// Deploy the services that have changed, and then follow the logs
@@ -146,7 +147,7 @@ impl Up {
         checkout::check(leader, &names, &project).await?;
         let stack = Stack::prepare(leader, &project, target, policy).await?;
         // The masters have responded, so their restart must not make the command fail, least of all after its release.
-        let leader = &leader.clone().with_retry_timeout(releases::OUTAGE_TIMEOUT);
+        let leader = &leader.clone().with_retry_timeout(operation::OUTAGE_TIMEOUT);
         super::deletions::warn_of_unused(&deletions, &stack.workloads);
         let mut stack = self.recreate.apply(stack, &self.services);
         stack.parameters.push(("checkout", checkout::describe(&project)));
@@ -177,13 +178,14 @@ impl Up {
         let code = if is_release {
             submission.request.source = encode(&source);
             let started = Box::pin(submission.start(plan, accept)).await?;
+            stack.announce_logins();
             // From here on, the leader needs nothing of this client.
             if !started.is_new && started.deployment_id.is_none() {
                 say("no changes");
                 warn_of_missing_instances(&deployed);
             }
             release = started.release;
-            releases::follow(leader, &group, &started, wait).await?
+            operation::follow_release(leader, &group, &started, wait).await?
         } else {
             say("no changes");
             ExitCode::SUCCESS

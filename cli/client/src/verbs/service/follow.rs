@@ -65,6 +65,10 @@ impl WaitFlags {
         Self { detach: false, timeout, is_for_project: true }
     }
 
+    pub(crate) fn timeout(self) -> Duration {
+        self.timeout
+    }
+
     pub(crate) async fn follow_all(
         self,
         leader: &Leader,
@@ -253,13 +257,13 @@ fn progress(service: &ServiceSummary, deployment: &Deployment) -> String {
     } else if service.step {
         format!("{id}: {}/{desired} completed, {} running", service.completed, service.running)
     } else {
-        format!("{id}: {} of {desired} ready", service.updated)
+        format!("{id}: {} of {desired} deployed", service.updated)
     };
     // Old instances serve, and so do new ones that have not been ready for long enough.
     let serving = if service.serving > service.updated { service.serving } else { 0 };
     let counts = [
         (if service.step { 0 } else { service.completed }, "exited"),
-        (if service.state == ServiceState::Removing { 0 } else { serving }, "serving"),
+        (if service.state == ServiceState::Removing { 0 } else { serving }, "serving meanwhile"),
         (service.staged, "starting"),
         (service.unhealthy, "unhealthy"),
         (service.stopping, "stopping"),

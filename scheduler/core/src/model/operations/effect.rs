@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use statemachine::Time;
 
 use super::removal::{Absence, Keeping};
+use super::transition::{Transition, Value};
 use crate::model::eviction::Workload;
 use crate::model::id::Path;
 use crate::model::job::JobName;
@@ -20,6 +21,31 @@ pub struct Plan {
 /// One consequence of an operation. A volume is named as [`describe`](platform_state::backups::Volume::describe) does.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Effect {
+    /// The service gets another definition.
+    Service(Path, Transition),
+    RunCancelled {
+        job: JobName,
+        run: u64,
+        has_started: bool,
+    },
+    /// The services in `restarts` get new instances for the value.
+    Secret {
+        name: Arc<str>,
+        value: Value,
+        restarts: Vec<Path>,
+    },
+    /// The project is closed to the others of its namespace.
+    Isolated(Path),
+    Opened(Path),
+    /// The project's volumes are backed up before anything changes.
+    Snapshot,
+    /// All services of the project stop while its volumes are restored.
+    ProjectOffline(Path),
+    /// The release waits for this running step.
+    StepAwaited(Path),
+    StepInterrupted(Path),
+    /// This earlier release does not finish.
+    ReleaseSuperseded(u64),
     /// The service has no instance until the agent returns.
     Offline(Path),
     /// The service has fewer instances until the agent returns.
@@ -109,9 +135,16 @@ impl Plan {
 impl Effect {
     /// Returns whether it interrupts work, or moves or changes data.
     pub fn is_disruptive(&self) -> bool {
+        if let Self::Service(_, transition) = self {
+            return transition.is_disruptive();
+        }
         !matches!(
             self,
-            Self::Replaced(_)
+            Self::Secret { value: Value::First, .. }
+                | Self::Snapshot
+                | Self::StepAwaited(_)
+                | Self::ReleaseSuperseded(_)
+                | Self::Replaced(_)
                 | Self::StoppedLast(_)
                 | Self::JobAwaited(_)
                 | Self::VolumesSaved(_)
@@ -131,7 +164,11 @@ impl Effect {
     /// Returns the service or job that it names.
     pub fn workload(&self) -> Option<Workload> {
         match self {
-            Self::Offline(id)
+            Self::RunCancelled { job, .. } => Some(Workload::Job(job.clone())),
+            Self::Service(id, _)
+            | Self::StepAwaited(id)
+            | Self::StepInterrupted(id)
+            | Self::Offline(id)
             | Self::Reduced(id)
             | Self::Restarted(id)
             | Self::Interrupted(id)
@@ -152,7 +189,8 @@ impl Effect {
     /// Returns the secret or the pushed image that it names.
     pub fn stored(&self) -> Option<&str> {
         match self {
-            Self::SecretDeleted(name)
+            Self::Secret { name, .. }
+            | Self::SecretDeleted(name)
             | Self::ImageDeleted(name)
             | Self::ImageKept { image: name, .. } => Some(name),
             _ => None,
@@ -195,8 +233,26 @@ impl Effect {
 }
 
 impl fmt::Display for Effect {
+    #[expect(clippy::too_many_lines, reason = "it has one arm for each effect")]
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Service(id, transition) => write!(f, "{id} {transition}"),
+            Self::RunCancelled { job, run, has_started } => {
+                let state = if *has_started { "running" } else { "waiting" };
+                write!(f, "the {state} run {run} of job {job} is cancelled")
+            }
+            Self::Secret { name, value, restarts } => {
+                write!(f, "secret {name} {}", value.describe(restarts))
+            }
+            Self::Isolated(project) => write!(f, "{project} is isolated from other projects"),
+            Self::Opened(project) => write!(f, "{project} is isolated only if its namespace is"),
+            Self::Snapshot => f.write_str("a snapshot of the volumes is taken first"),
+            Self::ProjectOffline(project) => {
+                write!(f, "all services of {project} go offline while its volumes are restored")
+            }
+            Self::StepAwaited(id) => write!(f, "the release waits for the running step {id}"),
+            Self::StepInterrupted(id) => write!(f, "the running step {id} is interrupted"),
+            Self::ReleaseSuperseded(it) => write!(f, "the unfinished release {it} is superseded"),
             Self::Offline(id) => write!(f, "{id} goes offline until the agent is reactivated"),
             Self::Reduced(id) => {
                 write!(f, "{id} runs with fewer instances until the agent is reactivated")

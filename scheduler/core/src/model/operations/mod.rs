@@ -3,6 +3,7 @@
 mod effect;
 mod removal;
 mod restore;
+mod transition;
 mod work;
 
 use std::fmt;
@@ -16,6 +17,7 @@ use statemachine::{AgentId, Principal, Time};
 pub use self::effect::{Effect, Plan};
 pub use self::removal::{Absence, Deletions, Keeping, NamedVolume, Removal};
 pub use self::restore::{CopyStage, ProjectCopy, Restore, RestoreStage};
+pub use self::transition::{Fallback, Transition, Value};
 pub use self::work::{Backup, Drain, DrainOptions, DrainStage, Work};
 use super::id::Path;
 

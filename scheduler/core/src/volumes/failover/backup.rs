@@ -111,6 +111,7 @@ mod tests {
         let id = Uuid::new(number, Time(0));
         Release {
             extractions: Vec::new(),
+            plan: None,
             number,
             at: Time(0),
             author: None,

@@ -4,46 +4,48 @@ use super::exits::has_stopped;
 use super::monitor::{window_ms, writes_data};
 use super::survey::is_replaced_in_place;
 use crate::event::Event;
-use crate::model::impact::{Fallback, Impact, Transition};
-use crate::model::{Action, ActionKind, Path, Scale, Service, State, project_of_job};
+use crate::model::operations::{Effect, Fallback, Transition};
+use crate::model::{Action, ActionKind, Path, Scale, Service, State, Workload, project_of_job};
 
 /// Lists the consequences of `events`, which lead from `state` to `after`.
-pub fn impacts(state: &State, after: &State, events: &[Event]) -> Vec<Impact> {
-    let (mut impacts, mut projects) = (Vec::new(), Vec::<Path>::new());
+pub fn effects(state: &State, after: &State, events: &[Event]) -> Vec<Effect> {
+    let (mut effects, mut projects) = (Vec::new(), Vec::<Path>::new());
     for event in events {
         match event {
             Event::DeploymentStarted { steps, rollback_of, .. } => {
                 for action in steps.iter().flatten() {
-                    let transition = transition(state, after, action, rollback_of.is_some());
-                    impacts.push(Impact::Service(action.service.clone(), transition));
+                    let (id, is_rollback) = (action.service.clone(), rollback_of.is_some());
+                    effects.push(match after.service(&id) {
+                        None => Effect::Removed(Workload::Service(id)),
+                        Some(new) => {
+                            Effect::Service(id, transition(state, new, action, is_rollback))
+                        }
+                    });
                 }
             }
             Event::ServiceDeleted { service, .. } => projects.extend(service.parent()),
             Event::JobDeleted { job } => {
-                impacts.push(Impact::JobRemoved(job.clone()));
+                effects.push(Effect::Removed(Workload::Job(job.clone())));
                 projects.extend(project_of_job(job));
             }
             Event::RunEnded { job, run, .. } | Event::RunStopped { job, run, .. } => {
                 let has_started = matches!(event, Event::RunStopped { .. });
-                impacts.push(Impact::RunCancelled { job: job.clone(), run: *run, has_started });
+                effects.push(Effect::RunCancelled { job: job.clone(), run: *run, has_started });
             }
             _ => {}
         }
     }
-    projects.sort();
-    projects.dedup();
-    projects.retain(|project| {
+    let loses_releases = projects.iter().any(|project| {
         state.projects.contains_key(project)
             && after.project_services(project).next().is_none()
             && after.project_jobs(project).next().is_none()
     });
-    impacts.extend(projects.into_iter().map(Impact::ReleasesDeleted));
-    impacts
+    effects.extend(loses_releases.then_some(Effect::ReleasesDeleted));
+    effects
 }
 
 /// Compares definitions where it can, because a crashing service has instances only now and then.
-fn transition(state: &State, after: &State, action: &Action, is_rollback: bool) -> Transition {
-    let Some(service) = after.service(&action.service) else { return Transition::Removed };
+fn transition(state: &State, service: &Service, action: &Action, is_rollback: bool) -> Transition {
     let (new, earlier) = (&service.current, state.service(&action.service));
     if new.spec.lifecycle.step && !new.runs_nothing() {
         return if is_rollback { Transition::Redefined } else { Transition::Run };
@@ -61,7 +63,10 @@ fn transition(state: &State, after: &State, action: &Action, is_rollback: bool) 
             Transition::Started
         }
         _ if is_replaced => replacement(service, old.scale, is_rollback),
-        _ if old.scale != new.scale => Transition::Scaled(new.scale),
+        _ if old.scale != new.scale => match new.scale {
+            Scale::Count(count) => Transition::Scaled(count),
+            Scale::PerAgent => Transition::ScaledPerAgent,
+        },
         _ => Transition::Redefined,
     }
 }

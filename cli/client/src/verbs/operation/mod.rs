@@ -1,27 +1,25 @@
-//! `mesolith operation`, and the one function that follows any operation.
+//! `mesolith operation`, and the dry run of any operation.
 
-use std::collections::BTreeSet;
+mod follow;
+mod progress;
+
 use std::fmt;
 use std::io::{self, Write};
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use clap::{Args, Subcommand};
 use routes::Endpoint;
-use routes::types::{self, OperationPlan, OperationState, PlannedEffect, StartedOperation};
+use routes::types::{self, OperationPlan, StartedOperation};
 
+pub(crate) use self::follow::{OUTAGE_TIMEOUT, follow, follow_release, follow_within};
+use self::progress::describe;
+pub(crate) use self::progress::read_release;
 use super::{Masters, block_on, details};
 use crate::client::Leader;
 use crate::plain::plain;
 use crate::say::say;
 use crate::table::{self, JsonFlag, Row, or_dash};
-
-/// An operation is polled at a fiftieth of the time that it has been followed, within these limits.
-const POLL_INTERVAL_MIN: Duration = Duration::from_millis(40);
-const POLL_INTERVAL_MAX: Duration = Duration::from_millis(250);
-/// How long the masters may be unreachable while an operation is followed.
-const OUTAGE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// List, follow and cancel the changes that the leader carries out, such as releases, drains and backups
 #[derive(Debug, Args)]
@@ -56,7 +54,7 @@ enum Action {
         /// Its id, from `operation list`
         id: String,
     },
-    /// End an operation. A drained agent is reactivated, and a release that is deploying is rolled back
+    /// End an operation. A drained agent is reactivated, and a release that is deploying fails
     Cancel {
         /// Its id, from `operation list`
         id: String,
@@ -105,80 +103,6 @@ pub(crate) async fn dry_run(
         writeln!(out, "nothing stops")?;
     }
     Ok(())
-}
-
-/// Prints the plan, the stages and the waits of an operation until it has ended, or has reached the stage `until`.
-/// Any verdict but success is an error.
-pub(crate) async fn follow(leader: &Leader, id: &str, until: Option<&str>) -> anyhow::Result<()> {
-    follow_within(leader, id, until, Duration::MAX).await
-}
-
-/// Like [`follow`], but fails once all waits of the operation have been blocked for `timeout`. The operation continues.
-pub(crate) async fn follow_within(
-    leader: &Leader,
-    id: &str,
-    until: Option<&str>,
-    timeout: Duration,
-) -> anyhow::Result<()> {
-    let mut unblocked_at = Instant::now();
-    let leader = leader.clone().with_retry_timeout(OUTAGE_TIMEOUT);
-    let (began, mut shown, mut requested_at) = (Instant::now(), BTreeSet::new(), None);
-    loop {
-        let operation = leader.call(routes::OPERATION.at(id)).await.with_context(|| {
-            format!("cannot follow operation {id}; see `mesolith operation list --all`")
-        })?;
-        // A restore of the masters, and a project that is created again, use an id again.
-        anyhow::ensure!(
-            *requested_at.get_or_insert_with(|| operation.requested_at.clone())
-                == operation.requested_at,
-            "operation {id} is no longer on record"
-        );
-        let lines = progress(&operation);
-        lines.iter().filter(|line| !shown.contains(*line)).for_each(|line| say(line));
-        shown = lines.into_iter().collect();
-        match operation.state {
-            OperationState::Running if until.is_none() || operation.stage.as_deref() != until => {}
-            OperationState::Running | OperationState::Succeeded => return Ok(()),
-            _ => anyhow::bail!(headline(&operation)),
-        }
-        match operation.waits.first().filter(|_| operation.waits.iter().all(|wait| wait.blocked)) {
-            None => unblocked_at = Instant::now(),
-            Some(wait) => anyhow::ensure!(
-                unblocked_at.elapsed() <= timeout,
-                "operation {id} makes no progress, and keeps waiting: {}; `mesolith operation cancel {id}` ends it",
-                wait.text
-            ),
-        }
-        tokio::time::sleep((began.elapsed() / 50).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX))
-            .await;
-    }
-}
-
-fn describe(effect: &PlannedEffect) -> String {
-    format!("{}{}", if effect.disruptive { "warning: " } else { "" }, effect.text)
-}
-
-fn headline(operation: &types::Operation) -> String {
-    let types::Operation { id, kind, target, state, stage, cause, .. } = operation;
-    let verdict = match (stage, state) {
-        (Some(stage), _) => format!("is {stage}"),
-        (None, OperationState::Cancelled | OperationState::Superseded) => format!("was {state}"),
-        (None, _) => state.to_string(),
-    };
-    let cause = cause.as_ref().map_or_default(|cause| format!(": {cause}"));
-    format!("operation {id} ({kind} of {target}) {verdict}{cause}")
-}
-
-/// Returns the lines that describe an operation now, apart from a failure. A follower prints those that are new.
-fn progress(operation: &types::Operation) -> Vec<String> {
-    let types::Operation { state, plan, waits, done, .. } = operation;
-    let is_good = matches!(state, OperationState::Running | OperationState::Succeeded);
-    let effects = plan.iter().flat_map(|plan| &plan.effects).map(describe);
-    effects
-        .chain(done.iter().cloned())
-        .chain(is_good.then(|| headline(operation)))
-        .chain(waits.iter().map(|wait| wait.text.clone()))
-        .collect()
 }
 
 impl Row for types::Operation {

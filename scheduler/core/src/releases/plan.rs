@@ -9,44 +9,42 @@ use super::snapshot;
 use crate::event::{Event, apply};
 use crate::host::View;
 use crate::jobs;
-use crate::model::impact::{Impact, Transition, Value};
+use crate::model::operations::{Effect, Plan, Transition, Value};
 use crate::model::releases::Kind;
 use crate::model::{Outcome, State};
 use crate::services::{self, Proposal};
 
-/// Lists the consequences of an admitted release. `events` define its workloads.
-pub fn impacts(
-    state: &State,
-    view: View<'_>,
-    proposal: &Proposal,
-    events: &[Event],
-) -> Vec<Impact> {
+/// Returns the plan of an admitted release. `events` define its workloads.
+pub fn plan(state: &State, view: View<'_>, proposal: &Proposal, events: &[Event]) -> Plan {
     let Proposal { project, request, contents, .. } = proposal;
     let mut after =
-        super::stage(state, contents).map_or_else(|_| state.clone(), |(staged, _)| staged);
+        services::stage(state, contents).map_or_else(|_| state.clone(), |(staged, _)| staged);
     for event in events {
         apply(&mut after, view.now, event);
     }
-    let mut own = services::impacts(state, &after, events);
-    let mut impacts = displaced(state, proposal, events);
+    let mut own = services::effects(state, &after, events);
+    let mut effects = displaced(state, proposal, events);
     let [was_isolated, is_isolated] = [state, &after].map(|own| {
         own.platform.projects.projects.get(project.as_str()).is_some_and(|it| it.is_isolated)
     });
-    impacts.extend(
-        (was_isolated != is_isolated).then(|| Impact::Isolation(project.clone(), is_isolated)),
-    );
-    impacts.extend(request.takes_snapshot.then_some(Impact::Snapshot));
+    let isolation = if is_isolated { Effect::Isolated } else { Effect::Opened };
+    effects.extend((was_isolated != is_isolated).then(|| isolation(project.clone())));
+    effects.extend(request.takes_snapshot.then_some(Effect::Snapshot));
     if let Some(data) = &request.data {
-        impacts.push(Impact::ProjectOffline(project.clone()));
+        effects.push(Effect::ProjectOffline(project.clone()));
         let transfers = snapshot::restores(state, view, project, data).unwrap_or_default();
         let volumes = transfers.iter().flat_map(|transfer| &transfer.volumes);
         let names: BTreeSet<String> = volumes.map(|(volume, _)| volume.describe()).collect();
-        impacts.extend(names.into_iter().map(|name| Impact::DataReplaced(name.into())));
+        effects.extend(
+            names
+                .into_iter()
+                .map(|name| Effect::VolumeReplaced { volume: name.into(), at: data.at }),
+        );
         // No service is updated while it runs.
-        own.retain(|impact| {
+        own.retain(|effect| {
             !matches!(
-                impact,
-                Impact::Service(
+                effect,
+                Effect::Service(
                     _,
                     Transition::Rolling
                         | Transition::Reduced
@@ -59,21 +57,21 @@ pub fn impacts(
             jobs::decide(&after, view, &jobs::Command::Stop(name.clone())).ok()
         };
         let stops: Vec<Event> = request.jobs.iter().filter_map(stop).flatten().collect();
-        own.extend(services::impacts(&after, &after, &stops));
+        own.extend(services::effects(&after, &after, &stops));
     }
     let names = contents.commands.iter().filter_map(|command| match command {
         platform_state::Command::Secrets(SetSecret { name, .. }) => Some(name),
         _ => None,
     });
-    impacts.extend(names.filter_map(|name| secret((state, &after), proposal, name)));
-    impacts.extend(own);
-    impacts
+    effects.extend(names.filter_map(|name| secret((state, &after), proposal, name)));
+    effects.extend(own);
+    Plan { effects }
 }
 
 /// Lists the running steps, and the earlier releases that do not finish.
-fn displaced(state: &State, proposal: &Proposal, events: &[Event]) -> Vec<Impact> {
+fn displaced(state: &State, proposal: &Proposal, events: &[Event]) -> Vec<Effect> {
     let Proposal { project, kind, request, .. } = proposal;
-    let step = if request.interrupts { Impact::StepInterrupted } else { Impact::StepAwaited };
+    let step = if request.interrupts { Effect::StepInterrupted } else { Effect::StepAwaited };
     let steps = running_steps(state, project).map(|service| step(service.id.clone()));
     let is_ended = |id| {
         events.iter().any(|event| {
@@ -86,11 +84,11 @@ fn displaced(state: &State, proposal: &Proposal, events: &[Event]) -> Vec<Impact
         Some(id) => *kind != Kind::Up || is_ended(id),
         None => *kind != Kind::Up || request.interrupts,
     });
-    steps.chain(superseded.map(|earlier| Impact::ReleaseSuperseded(earlier.number))).collect()
+    steps.chain(superseded.map(|earlier| Effect::ReleaseSuperseded(earlier.number))).collect()
 }
 
 /// Describes the change of a stored secret, if there is one.
-fn secret((state, after): (&State, &State), proposal: &Proposal, name: &Name) -> Option<Impact> {
+fn secret((state, after): (&State, &State), proposal: &Proposal, name: &Name) -> Option<Effect> {
     let version = after.platform.secrets.secrets.get(name)?.current;
     let value = match state.platform.secrets.secrets.get(name) {
         None => Value::First,
@@ -104,7 +102,7 @@ fn secret((state, after): (&State, &State), proposal: &Proposal, name: &Name) ->
             && running
                 .is_some_and(|old| old.current.spec.secrets.get(name) != new.spec.secrets.get(name))
     });
-    Some(Impact::Secret {
+    Some(Effect::Secret {
         name: name.clone(),
         value,
         restarts: restarts.map(|new| new.id.clone()).collect(),
