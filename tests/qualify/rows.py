@@ -87,7 +87,7 @@ def rows(seed: int) -> list[Row]:
         live("spark", "spark-coarse", "spark-fine", "spark-managed", "spark-isolated", "spark-preempted"),
         live("lending", "lending-long"),
         live("projects", "compose-projects", "compose-viewers", "compose-postgres-tls", "team-data"),
-        live("releases", "compose-releases", "compose-releases-long"),
+        live("releases", "compose-releases", "compose-releases-long", "project-routes"),
         live("scaling", "autoscaling", "what-if"),
         live("placement", "placement"),
         live("moves", "moves"),

@@ -198,6 +198,8 @@ def check_secrets(project: Project) -> None:
     unpushed = file.replace('"image": "plain"', '"image": "mesolith.internal/vault/web:missing"')
     assert "secret vault/key gets a new value" in up("--dry-run", KEY="private-wrong").stdout
     assert "does not exist" in up("-d", text=unpushed, status=1, KEY="private-wrong").stderr
+    run = ("compose", "-p", "vault", "-f", "-", "run", "web", "true")
+    assert "does not exist" in project.run(*run, text=unpushed, status=1, KEY="private-wrong").stderr
     for query in ("dryRun=true", ""):
         assert post(query, file=unpushed, variables="KEY=private-wrong")[0] == 422
     assert (deployed(), project.changes()) == (good, changes)

@@ -142,7 +142,11 @@ impl Run {
             stack.carries_secrets = is_atomic;
             stack.validate(leader).await?;
         }
-        for stack in &stacks {
+        let mut has_deployed = false;
+        for stack in &mut stacks {
+            if has_deployed {
+                stack.omit_logins();
+            }
             stack.store(leader).await?;
             if !stack.plan(leader, &stack.services()).await?.services.is_empty() {
                 let code = stack.deploy(leader, self.timeout.flags()).await?;
@@ -151,6 +155,8 @@ impl Run {
                     "the services that '{}' depends on have failed",
                     selected[0]
                 );
+                has_deployed = true;
+                stack.omit_logins();
             }
         }
         let last = stacks.last().and_then(|it| Some((it, it.workloads.last()?)));

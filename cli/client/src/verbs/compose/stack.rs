@@ -225,6 +225,11 @@ impl Stack {
         Ok(())
     }
 
+    /// Leaves the new logins out of its further requests. One has created them, and no request may replace a login.
+    pub(super) fn omit_logins(&mut self) {
+        self.secrets.retain(|(name, _)| self.logins.iter().all(|login| login.name != *name));
+    }
+
     /// Reports the new logins, once a request has stored them.
     pub(super) fn announce_logins(&self) {
         self.logins.iter().for_each(Pending::announce);
