@@ -177,7 +177,10 @@ fn an_instance_with_a_lease_is_not_said_to_write_on() {
     site.pass(200);
     let (state, view) = (site.harness.state(), site.harness.host.view());
     let reason = status(state, view, &state.services[&path(DB)]).reason(state, view);
-    assert!(reason.as_ref().is_some_and(|it| it.contains("`failover-blocked`")), "{reason:?}");
+    assert!(
+        reason.as_ref().is_some_and(|it| it.contains("fails over once its lease")),
+        "{reason:?}"
+    );
 }
 
 #[test]
@@ -194,7 +197,7 @@ fn a_deployment_outdates_the_backup_and_is_followed_by_another() {
     }
     assert_blocked(&site, "deployment of /shop/db");
     site.host(holder).fault = |_| None;
-    site.pass(6);
+    site.pass(15);
     assert_eq!(site.outlook(), Ok(successor));
 }
 

@@ -16,7 +16,6 @@ use statemachine::agent::{Cause, Disconnect, TaskReport};
 use statemachine::resources::Scalar;
 use statemachine::{AgentId, TaskState};
 use task_lease::{Duties, Keeper, Orders, Peer};
-use task_preparation::Policy;
 use task_preparation::replica::CAPABILITY;
 
 use crate::backups::{self as saving, AgentOrder, AgentStatus, Backups, Snapshot};
@@ -25,6 +24,8 @@ use crate::{Driver, Input};
 
 pub(super) const DB: &str = "/shop/db";
 const LEASE: &str = "/shop/db#0";
+/// The capability bit of an agent that enforces leases. These agents prepare no tasks, so no deployment waits for that.
+const LEASES: i32 = 18;
 pub(super) const BACKUP_BYTES: u64 = 1000;
 
 pub(super) struct Host {
@@ -126,8 +127,8 @@ impl Site {
         let mut hello = self.harness.host.world.hello(known, "cpus:4;mem:4096;disk:1000");
         hello.description.hostname = format!("host{}", agent.0).into();
         hello.description.address = format!("127.0.1.{}:5051", agent.0).into();
-        hello.description.capabilities = hello.description.capabilities.with(CAPABILITY);
-        hello.description.capabilities.0 |= Policy::denying([]).0;
+        hello.description.capabilities =
+            hello.description.capabilities.with(CAPABILITY).with(LEASES);
         let cluster = self.harness.cluster();
         for task in cluster.tasks.values().filter(|task| task.agent == agent) {
             hello.last_launch = hello.last_launch.max(task.launched);
