@@ -226,7 +226,7 @@ fn kill(task_id: &str) -> to_agent::Message {
     let (framework_id, task_id) = (FRAMEWORK.to_owned(), task_id.to_owned());
     let grace = v1::DurationInfo { nanoseconds: 20_000_000 };
     let kill_policy = Some(v1::KillPolicy { grace_period: Some(grace) });
-    to_agent::Message::Kill(Kill { framework_id, task_id, kill_policy })
+    to_agent::Message::Kill(Kill { framework_id, task_id, kill_policy, is_permanent: false })
 }
 
 fn volume(id: &str) -> v1::Resource {

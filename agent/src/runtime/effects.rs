@@ -153,6 +153,15 @@ impl Effects {
                     );
                 }
             }
+            Effect::CheckStop { executor, container, command, limit } => {
+                let container_id = container.id.clone();
+                if let Some(context) = self.containerizer.context(&(*container).into()) {
+                    let checked = checks::check_stop(context, command, limit);
+                    self.submit(
+                        checked.map(|found| Input::Observed(executor, container_id, found)),
+                    );
+                }
+            }
             Effect::InspectData { executor, container_id } => {
                 let inspected =
                     spared_data::is_unchanged(self.containerizer.directory(&container_id));

@@ -272,7 +272,13 @@ impl FakeMaster {
             grace_period: Some(v1::DurationInfo { nanoseconds: grace.as_nanos() as i64 }),
         });
         let (framework_id, task_id) = (FRAMEWORK.to_owned(), task_id.to_owned());
-        self.send(to_agent::Message::Kill(Kill { framework_id, task_id, kill_policy })).await;
+        self.send(to_agent::Message::Kill(Kill {
+            framework_id,
+            task_id,
+            kill_policy,
+            is_permanent: false,
+        }))
+        .await;
     }
 
     /// Waits until `probe` finds a value in the received messages.

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use hickory_proto::op::{Edns, Header, Message, MessageType, Metadata, OpCode, ResponseCode};
-use hickory_proto::rr::rdata::{NS, SOA, SRV};
+use hickory_proto::rr::rdata::{NS, PTR, SOA, SRV};
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 use hickory_proto::serialize::binary::{BinDecodable, BinDecoder, BinEncodable, BinEncoder};
 
@@ -194,6 +194,19 @@ impl Query {
                 _ => response.authorities.push(record(apex, soa)),
             }
         }
+        self.encode(response).unwrap_or_else(|| self.fail())
+    }
+
+    /// Builds the response for a reverse name that belongs to `host`.
+    pub fn point_to(&self, domain: &Domain, ttl: u32, host: &str) -> Response {
+        let is_asked = matches!(self.question().query_type(), RecordType::PTR | RecordType::ANY);
+        let Some(host) = Name::from_ascii(format!("{host}.")).ok().filter(|_| is_asked) else {
+            return self.answer(domain, ttl, Some(Answer::default()));
+        };
+        let mut response = self.response(ResponseCode::NoError);
+        response.metadata.authoritative = true;
+        let name = self.question().name().clone();
+        response.answers.push(Record::from_rdata(name, ttl, RData::PTR(PTR(host))));
         self.encode(response).unwrap_or_else(|| self.fail())
     }
 

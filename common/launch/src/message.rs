@@ -23,6 +23,9 @@ pub struct LaunchMessage {
     /// The service or job whose names and policy it has on the cluster network.
     #[serde(skip_serializing_if = "is_default")]
     pub workload: Option<String>,
+    /// The number of an instance with data, which keeps its address on its host. The Mesos form lacks it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub slot: Option<u32>,
     #[serde(skip_serializing_if = "is_default")]
     pub is_job: bool,
     /// Set if its container and anonymous volumes outlast the task.

@@ -1,4 +1,5 @@
-//! What an agent observes of the instances of an update: how they respond to requests, and whether they change their data.
+//! What an agent observes of running instances: how they respond to requests, whether they change their data, and whether
+//! they may stop.
 
 use serde::{Deserialize, Serialize};
 
@@ -22,6 +23,19 @@ pub struct RouteRequest {
 pub enum Inquiry {
     Route(RouteRequest),
     Data,
+    /// Runs a program with its arguments in the container.
+    MayStop {
+        command: Vec<String>,
+        timeout_ms: u64,
+    },
+}
+
+/// What an [`Inquiry`] and its [`Observation`] are about.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Subject {
+    Route(String),
+    Data,
+    Stop,
 }
 
 /// The result of an [`Inquiry`].
@@ -33,6 +47,8 @@ pub enum Observation {
     NoResponse { route: String, cause: String },
     /// Whether nothing in its writable mounts has changed since its start. It is false if that is unknown.
     Data { is_unchanged: bool },
+    /// The command of [`Inquiry::MayStop`] has ended. It has no status if it was killed, or could not start.
+    StopChecked { status: Option<u32>, description: String },
 }
 
 /// The requests of visitors that an agent's proxies have forwarded to one instance since the previous count.
@@ -50,7 +66,16 @@ impl Inquiry {
     pub fn route(&self) -> Option<&str> {
         match self {
             Self::Route(request) => Some(&request.route),
-            Self::Data => None,
+            Self::Data | Self::MayStop { .. } => None,
+        }
+    }
+
+    /// Returns what it is about.
+    pub fn subject(&self) -> Subject {
+        match self {
+            Self::Route(request) => Subject::Route(request.route.clone()),
+            Self::Data => Subject::Data,
+            Self::MayStop { .. } => Subject::Stop,
         }
     }
 }
@@ -60,7 +85,18 @@ impl Observation {
     pub fn route(&self) -> Option<&str> {
         match self {
             Self::Response { route, .. } | Self::NoResponse { route, .. } => Some(route),
-            Self::Data { .. } => None,
+            Self::Data { .. } | Self::StopChecked { .. } => None,
+        }
+    }
+
+    /// Returns what it is about.
+    pub fn subject(&self) -> Subject {
+        match self {
+            Self::Response { route, .. } | Self::NoResponse { route, .. } => {
+                Subject::Route(route.clone())
+            }
+            Self::Data { .. } => Subject::Data,
+            Self::StopChecked { .. } => Subject::Stop,
         }
     }
 }

@@ -200,7 +200,14 @@ pub(crate) fn directive_message(state: &State, directive: Directive) -> to_agent
             let task_id = task.to_string();
             let known = state.tasks.get(&TaskKey { framework, task });
             let kill_policy = kill_policy(known.map(AsRef::as_ref), &policy, max_grace_ns);
-            to_agent::Message::Kill(agents::Kill { framework_id, task_id, kill_policy })
+            let is_permanent =
+                crate::wire::convert::decode_own::<agents::OwnKillPolicy>(&policy).is_permanent;
+            to_agent::Message::Kill(agents::Kill {
+                framework_id,
+                task_id,
+                kill_policy,
+                is_permanent,
+            })
         }
         Directive::Leave { reason } => refused(&reason),
         Directive::Acknowledge { framework, task, update } => {

@@ -143,10 +143,14 @@ impl Wire for BuiltinWire {
         scheduler_render::is_data_unchanged(status)
     }
 
-    fn kill_policy(&self, seconds: u32) -> Bytes {
-        let grace = protocol::v1::DurationInfo { nanoseconds: i64::from(seconds) * 1_000_000_000 };
-        prost::Message::encode_to_vec(&protocol::v1::KillPolicy { grace_period: Some(grace) })
-            .into()
+    fn kill_policy(&self, seconds: Option<u32>, is_permanent: bool) -> Bytes {
+        let grace_period = seconds
+            .map(|it| protocol::v1::DurationInfo { nanoseconds: i64::from(it) * 1_000_000_000 });
+        prost::Message::encode_to_vec(&protocol::agents::OwnKillPolicy {
+            grace_period,
+            is_permanent,
+        })
+        .into()
     }
 
     fn accounting(

@@ -27,7 +27,10 @@ pub use mounts::{
     HostPath, LocalMount, Mount, MountOptions, NamedVolume, SANDBOX, Tmpfs, Volume, VolumeSource,
     check_volume,
 };
-pub use network::{DnsOptions, NODE_HOSTNAME, NetworkOptions, Published, is_hostname};
+pub use network::{
+    DnsOptions, NODE_HOSTNAME, NetworkOptions, Published, TASK_SLOT, expand, has_placeholder,
+    is_hostname,
+};
 pub use options::{LimitOptions, Options, ProcessOptions, Seccomp, SecurityOptions};
 pub use parameter::Parameter;
 pub use public_files::is_public_file;

@@ -12,6 +12,8 @@ const HOSTNAME_BYTES_MAX: usize = 64;
 
 /// Stands for the agent's host name, as in Docker Swarm. The scheduler replaces it at the launch.
 pub const NODE_HOSTNAME: &str = "{{.Node.Hostname}}";
+/// Stands for the number of an instance, from 1.
+pub const TASK_SLOT: &str = "{{.Task.Slot}}";
 
 /// The network of a container.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -46,9 +48,7 @@ pub(crate) fn parse(flag: Flag, value: &str) -> Parsed<Option<Setting>> {
         Flag::Network => Setting::Network(value.into()),
         Flag::Ip => Setting::Address(address(value)?),
         Flag::Publish => Setting::Publish(Published::parse(value)?),
-        Flag::Hostname
-            if !value.is_empty() && !is_hostname(&value.replace(NODE_HOSTNAME, "node")) =>
-        {
+        Flag::Hostname if !value.is_empty() && !is_hostname(&expand(value, "node", 1)) => {
             return Err("requires at most 64 letters, digits, '-', '_' and '.'".into());
         }
         Flag::Hostname => Setting::Hostname(value.into()),
@@ -62,6 +62,16 @@ pub(crate) fn parse(flag: Flag, value: &str) -> Parsed<Option<Setting>> {
         }
         _ => return Ok(None),
     }))
+}
+
+/// Returns whether a text has a placeholder that [`expand`] replaces.
+pub fn has_placeholder(text: &str) -> bool {
+    [NODE_HOSTNAME, TASK_SLOT].iter().any(|placeholder| text.contains(placeholder))
+}
+
+/// Replaces [`NODE_HOSTNAME`] and [`TASK_SLOT`].
+pub fn expand(text: &str, hostname: &str, slot: u32) -> String {
+    text.replace(NODE_HOSTNAME, hostname).replace(TASK_SLOT, &slot.to_string())
 }
 
 /// Returns whether a container can have this hostname.

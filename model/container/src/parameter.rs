@@ -7,7 +7,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::flag::{self, Flag};
-use crate::network::NODE_HOSTNAME;
+use crate::network::expand;
 use crate::setting::Setting;
 use crate::values::{Error, Parsed};
 
@@ -84,10 +84,10 @@ impl Parameter {
         *self = Self::new(std::mem::take(&mut self.spelling.key), value);
     }
 
-    /// Replaces [`NODE_HOSTNAME`], if it sets the container's hostname.
-    pub fn expand_hostname(&mut self, hostname: &str) {
+    /// Replaces the placeholders, if it sets the container's hostname.
+    pub fn expand_hostname(&mut self, hostname: &str, slot: u32) {
         if self.flag == Some(Flag::Hostname) {
-            self.set_value(self.spelling.value.replace(NODE_HOSTNAME, hostname));
+            self.set_value(expand(&self.spelling.value, hostname, slot));
         }
     }
 }

@@ -64,11 +64,13 @@ impl Directory {
         self.workloads.get(alias.filter(|(it, _)| it == path).map_or(path, |(_, id)| id.as_str()))
     }
 
-    /// Returns the instance in a group that has this name, with its service.
+    /// Returns the instance or the job's task in a group that has this name, with its workload.
     pub(crate) fn instance(&self, group: &str, name: &str) -> Option<(&Workload, Ipv4Addr)> {
-        let prefix = format!("{group}/");
-        let below =
-            self.workloads.range(prefix.clone()..).take_while(|(id, _)| id.starts_with(&prefix));
+        let of_jobs = format!("{}.", group.replace('/', "."));
+        let prefixes = [format!("{group}/"), format!("job:{}", &of_jobs[1..])];
+        let below = prefixes.iter().flat_map(|prefix| {
+            self.workloads.range(prefix.clone()..).take_while(move |(id, _)| id.starts_with(prefix))
+        });
         let mut members = below.map(|(_, it)| it).filter(|it| it.group() == group);
         members.find_map(|it| Some((it, *it.instance_names.get(name)?)))
     }

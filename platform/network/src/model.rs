@@ -114,6 +114,9 @@ pub struct Workload {
     /// The addresses of single instances, healthy or not, by the names that its group resolves.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub instance_names: BTreeMap<String, Ipv4Addr>,
+    /// The host name of each instance, which its address resolves to. It is among `instance_names`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub host_names: BTreeMap<Ipv4Addr, String>,
     /// The ports of the instances whose version differs from `published`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub instance_ports: BTreeMap<Ipv4Addr, Vec<Published>>,

@@ -27,6 +27,8 @@ pub enum Selection {
 pub enum Lookup {
     /// The name exists, and has these addresses.
     Found(Vec<Ipv4Addr>),
+    /// The name is the reverse name of the container with this full host name.
+    Pointer(String),
     /// The name is in the network's domains, and does not exist for this client.
     Missing,
     /// The host's name servers are responsible.
@@ -91,19 +93,16 @@ pub fn resolve(directory: &Directory, client: &Workload, own: Ipv4Addr, name: &s
     let Some((service, selection)) =
         find(directory, client, name, &|it| policy::check(client, it).is_ok())
     else {
-        if !short.contains('.')
-            && let Some((service, address)) = directory.instance(client.group(), short)
-            && policy::check(client, service).is_ok()
+        if let Some((workload, address)) = by_host_name(directory, client, name)
+            && policy::check(client, workload).is_ok()
         {
             return Lookup::Found(vec![address]);
+        } else if let Some(address) = reversed(directory, name) {
+            return host_name(directory, client, address).map_or(Lookup::Missing, Lookup::Pointer);
         }
         let is_ours = [DOMAIN, SEARCH_DOMAIN].iter().any(|it| relative_to(name, it).is_some());
         // A query for another name would carry data out of an internal workload.
-        return if is_ours || client.is_internal || is_reverse(directory, name) {
-            Lookup::Missing
-        } else {
-            Lookup::Foreign
-        };
+        return if is_ours || client.is_internal { Lookup::Missing } else { Lookup::Foreign };
     };
     // Programs bind to their own name, and health checks connect to it before the instance is healthy.
     let means_itself = service.path == client.path
@@ -121,18 +120,80 @@ pub fn resolve(directory: &Directory, client: &Workload, own: Ipv4Addr, name: &s
     })
 }
 
-/// Returns whether a name is the reverse name of one of the network's addresses. Servers look up their clients, and would
-/// wait for the host's name servers.
-fn is_reverse(directory: &Directory, name: &str) -> bool {
-    let reversed = relative_to(name, "in-addr.arpa").and_then(|it| it.parse::<Ipv4Addr>().ok());
-    let address = reversed.map(|it| Ipv4Addr::from_bits(it.to_bits().swap_bytes()));
-    directory.settings.zip(address).is_some_and(|(it, address)| it.range.contains(&address))
+/// Finds a container by its host name in the client's group, or by that name followed by the full name of its group.
+fn by_host_name<'a>(
+    directory: &'a Directory,
+    client: &Workload,
+    name: &str,
+) -> Option<(&'a Workload, Ipv4Addr)> {
+    let Some(full) = relative_to(name, DOMAIN) else {
+        return directory
+            .instance(client.group(), relative_to(name, SEARCH_DOMAIN).unwrap_or(name));
+    };
+    let (host, group) = full.split_once('.').unwrap_or((full, ""));
+    let segments = group.rsplit('.').filter(|segment| !segment.is_empty());
+    directory.instance(&segments.flat_map(|segment| ["/", segment]).collect::<String>(), host)
+}
+
+/// Returns the full host name of a container that the client can connect to.
+fn host_name(directory: &Directory, client: &Workload, address: Ipv4Addr) -> Option<String> {
+    let mut workloads = directory.workloads.values();
+    let (owner, name) = workloads.find_map(|it| Some((it, it.host_names.get(&address)?)))?;
+    // A name that the client cannot resolve again would fail the check of most servers, and reveal the workload.
+    policy::check(client, owner).ok()?;
+    Some(full_name(&format!("{}/{name}", owner.group())))
+}
+
+/// Returns the address of the network that a reverse name stands for. Servers look up their clients, and would wait for the
+/// host's name servers.
+fn reversed(directory: &Directory, name: &str) -> Option<Ipv4Addr> {
+    let reversed: Ipv4Addr = relative_to(name, "in-addr.arpa")?.parse().ok()?;
+    let address = Ipv4Addr::from_bits(reversed.to_bits().swap_bytes());
+    directory.settings?.range.contains(&address).then_some(address)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::testing::{directory, service, texts};
+
+    #[test]
+    fn host_names_resolve_both_ways_within_the_policy() {
+        let named = |path: &str, namespace, number, name: &str| {
+            let address = Ipv4Addr::from([10, 1, 0, number]);
+            Workload {
+                instance_names: [(name.to_owned(), address)].into(),
+                host_names: [(address, name.to_owned())].into(),
+                ..service(path, Some(namespace), number)
+            }
+        };
+        let client = service("/shop/eu/web", Some("shop"), 1);
+        let mut all = directory(&[
+            client.clone(),
+            named("/shop/eu/db", "shop", 2, "db-1"),
+            named("/pay/db", "pay", 4, "db-1"),
+        ]);
+        let job = Workload { address: None, ..named("/shop/eu/driver", "shop", 3, "0a1b2c") };
+        all.workloads.insert("job:shop.eu.driver".into(), job);
+        let range = "10.0.0.0/8".parse().expect("a range");
+        all.settings =
+            Some(crate::model::Settings { range, services: range, is_encrypted: false, mtu: None });
+        let lookup = |name: &str| resolve(&all, &client, [10, 1, 0, 1].into(), name);
+        for (number, short) in [(2, "db-1"), (3, "0a1b2c")] {
+            let full = format!("{short}.eu.shop.cluster.internal");
+            assert_eq!(
+                lookup(&format!("{number}.0.1.10.in-addr.arpa")),
+                Lookup::Pointer(full.clone())
+            );
+            for name in [short, &full] {
+                assert_eq!(lookup(name), Lookup::Found(vec![[10, 1, 0, number].into()]), "{name}");
+            }
+        }
+        for name in ["4.0.1.10.in-addr.arpa", "9.0.1.10.in-addr.arpa", "db-1.pay.cluster.internal"]
+        {
+            assert_eq!(lookup(name), Lookup::Missing, "{name}");
+        }
+    }
 
     #[test]
     fn names_resolve_within_the_group_and_the_policy() {

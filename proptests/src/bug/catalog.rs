@@ -145,6 +145,8 @@ bugs! {
     // the built-in scheduler: services
     /// An update stops all old instances at once.
     MinimumCapacityIgnored: "an update keeps its minimum" | "a serving instance is stopped only";
+    /// The members of a set stop without regard to each other.
+    MembersStopTogether: "a member stops only while the others serve";
     /// An update launches one instance more than its surge allows.
     SurgeExceeded: "an update stays within";
     /// An instance is ready before its health check has passed.

@@ -140,6 +140,10 @@ fn service_steps(bug: Bug) -> Option<Steps> {
     let pulled = Definition { image_is_forced: Some(true), ..good };
     Some(match bug {
         Bug::MinimumCapacityIgnored | Bug::HealthIgnored => vec![deploy(good), deploy(unhealthy)],
+        Bug::MembersStopTogether => {
+            let change = crate::plan::ProjectChange::UpRing(Release::Good, false);
+            vec![(2 * SETTLE_MS, Action::ChangeProject { change }); 2]
+        }
         Bug::SurgeExceeded => {
             vec![deploy(good), deploy(Definition { minimum_percent: 50, surge_percent: 0, ..good })]
         }

@@ -17,6 +17,7 @@ mod program;
 mod project;
 mod quorum_operator;
 pub mod remedies;
+pub mod ring;
 mod scheduler;
 pub mod site;
 pub mod site_file;

@@ -65,6 +65,9 @@ impl Project {
                 return super::site::deploy(pick, release, quorum, env);
             }
             ProjectChange::UpElastic(load) => return super::elastic::deploy(load, quorum, env),
+            ProjectChange::UpRing(release, asks) => {
+                return super::ring::deploy(release, asks, quorum, env);
+            }
             ProjectChange::UpMetered(size) => return super::metered::deploy(size, quorum, env),
             ProjectChange::RunMetered(pick) => return super::metered::run(pick, quorum, env),
             ProjectChange::Down => typed(STEP, "DELETE", path, env),
@@ -92,6 +95,7 @@ impl Project {
         env: &mut Environment,
     ) {
         super::elastic::tick(is_leaving, quorum, env);
+        super::ring::tick(is_leaving, quorum, env);
         super::metered::tick(is_leaving, quorum, env);
         let Some((latest, sent_at)) = self.latest else { return };
         for volume in volumes(quorum).filter(|volume| volume.state == VolumeState::Lost) {
@@ -135,8 +139,9 @@ impl Project {
 
     /// Describes the project's processes, unless they are exactly those of the final revision.
     pub fn unfinished(&self, oracle: &Oracle) -> Option<String> {
-        if let Some(mismatch) =
-            super::elastic::unfinished(oracle).or_else(|| super::metered::unfinished(oracle))
+        if let Some(mismatch) = super::elastic::unfinished(oracle)
+            .or_else(|| super::metered::unfinished(oracle))
+            .or_else(|| super::ring::unfinished(oracle))
         {
             return Some(mismatch);
         }

@@ -49,6 +49,8 @@ pub enum ProjectChange {
     UpSite(u8, super::Release),
     /// Releases a service that scales itself, under a load that needs this many instances.
     UpElastic(u8),
+    /// Releases a member set, whose members must allow their stops if the flag is set.
+    UpRing(super::Release, bool),
     /// Releases a service with a bandwidth, which uses up to three steps of memory above its reservation.
     UpMetered(u8),
     /// Runs a job that fills the hosts' memory, or with an odd number their bandwidth.

@@ -70,6 +70,21 @@ impl Plan {
         }
     }
 
+    /// Adds the releases of a member set to every third plan.
+    pub(super) fn add_ring(&mut self) {
+        let mut rng = Rng::new(self.seed ^ 0x2149);
+        if !rng.chance(333) {
+            return;
+        }
+        let end_ms = self.steps.iter().map(|step| step.after_ms).sum();
+        self.insert_at(4_000, ProjectChange::UpRing(Release::Good, rng.chance(500)));
+        for _ in 0..rng.between(2, 6) {
+            let release = if rng.chance(300) { Release::Unhealthy } else { Release::Good };
+            let at_ms = rng.between(4_000, end_ms);
+            self.insert_at(at_ms, ProjectChange::UpRing(release, rng.chance(500)));
+        }
+    }
+
     pub(super) fn insert_at(&mut self, at_ms: u64, change: ProjectChange) {
         self.insert_action(at_ms, Action::ChangeProject { change });
     }

@@ -54,6 +54,7 @@ impl Plan {
         self.add_backups();
         self.add_site();
         self.add_elastic();
+        self.add_ring();
         self
     }
 

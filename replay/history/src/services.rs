@@ -230,6 +230,13 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
             .text("task_id", task)
             .text("healthy", is_healthy)
             .maybe("message", cause.as_ref()),
+        Event::StopRefusalChanged { task, refusal, .. } => {
+            let cause = refusal.as_ref().map(|refusal| match refusal {
+                scheduler_core::model::Refusal::Last => "it stops after the other members",
+                scheduler_core::model::Refusal::NotNow(cause) => cause,
+            });
+            it.text("task_id", task).maybe("message", cause)
+        }
         Event::InstanceWithdrawn { instance, stopping, .. } => it
             .text("instance", instance)
             .text("reason", format!("{:?}", stopping.cause))

@@ -169,8 +169,8 @@ pub trait Wire: Debug + Sync {
         false
     }
 
-    /// Encodes a `KillPolicy` with this grace period.
-    fn kill_policy(&self, seconds: u32) -> Bytes;
+    /// Encodes a kill's grace period in seconds, and whether its task leaves a member set. Without either, the result is empty.
+    fn kill_policy(&self, seconds: Option<u32>, is_permanent: bool) -> Bytes;
 
     /// Returns the exit code and usage in the terminal update of a job's task.
     fn accounting(&self, status: &Status) -> Option<task_slots::Accounting>;

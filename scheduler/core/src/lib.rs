@@ -13,6 +13,7 @@
 //! - `event`, `codec`: the facts that change it, and their stored form.
 //! - `host`: what the scheduler requires of the master.
 //! - `reconciliation`: how long the state may lag behind the agents.
+//! - [`members`]: the services that form one replicated store.
 //! - [`placement`]: constraints and resource matching.
 //! - [`volumes`]: the data of stateful instances.
 //! - [`preemption`]: the choice of tasks to evict.
@@ -33,6 +34,7 @@ mod event;
 mod host;
 pub mod ingress;
 pub mod jobs;
+pub mod members;
 pub mod model;
 mod mutation;
 pub mod operations;

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use platform_state::conditions::Code;
-use statemachine::TaskId;
+use statemachine::{TaskId, Time};
 
 use crate::model::{JobName, Path};
 use crate::placement::Explanation;
@@ -43,6 +43,9 @@ pub enum Wait {
     Promotion,
     /// The number of instances that the update allows at a time.
     Ceiling(usize),
+    Turn(Turn),
+    /// A member starts for the first time only while the others serve.
+    StartOrder,
     Paused {
         job: JobName,
         run: u64,
@@ -55,6 +58,27 @@ pub enum Wait {
         job: JobName,
         task: TaskId,
     },
+}
+
+/// A planned stop that waits for the sake of its member set.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Turn {
+    /// The task that keeps running.
+    pub task: TaskId,
+    pub cause: TurnCause,
+    /// When the stop was requested, or a member last became ready.
+    pub since: Time,
+}
+
+/// Why a member must not stop yet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TurnCause {
+    /// Another member, of this service, does not serve.
+    Down(Path),
+    /// Its command `may_stop` has failed, with this description.
+    Refused(Arc<str>),
+    /// It has asked to stop after the other members.
+    Last,
 }
 
 /// Why a placement cannot succeed by waiting.
@@ -88,6 +112,7 @@ impl Wait {
             Self::Preparation(_) => Code::PREPARATION,
             Self::Promotion => Code::PROMOTION,
             Self::Ceiling(_) => Code::UPDATE_LIMIT,
+            Self::Turn(_) | Self::StartOrder => Code::MEMBER_SET,
             Self::Paused { .. } => Code::PAUSED,
             Self::EarlierRuns { .. } => Code::EARLIER_RUN,
             Self::StrayTask { .. } => Code::STRAY_TASK,
@@ -134,6 +159,10 @@ impl fmt::Display for Wait {
             Self::Ceiling(count) => {
                 write!(f, "the update allows at most {count} instances at a time")
             }
+            Self::Turn(Turn { task, cause, .. }) => {
+                write!(f, "{cause}; `mesolith task kill {task}` stops it anyway")
+            }
+            Self::StartOrder => f.write_str("a new member starts only while the others serve"),
             Self::Paused { job, run } => {
                 write!(f, "it is paused; `mesolith job unpause {job} --run {run}` continues it")
             }
@@ -145,6 +174,16 @@ impl fmt::Display for Wait {
                 f,
                 "task {task} from before the restore still runs; wait for it, or run `mesolith job stop {job}`"
             ),
+        }
+    }
+}
+
+impl fmt::Display for TurnCause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Down(other) => write!(f, "a member stops only once those of {other} serve"),
+            Self::Refused(cause) => write!(f, "a member refuses to stop ({cause})"),
+            Self::Last => f.write_str("a member stops after the others of its set"),
         }
     }
 }

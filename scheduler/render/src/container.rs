@@ -32,6 +32,10 @@ pub(crate) struct Shared<'a> {
     /// Identifies the service or job on the cluster network.
     pub(crate) workload: String,
     pub(crate) agent: Option<&'a Agent>,
+    /// The number of the instance, from 1.
+    pub(crate) slot: u32,
+    /// The host name of its containers, unless the agent chooses one.
+    pub(crate) hostname: Option<String>,
 }
 
 impl Shared<'_> {
@@ -87,6 +91,7 @@ pub(crate) fn of_task(
     };
     if !shared.is_pod() {
         info.network_infos = networks(shared);
+        info.hostname.clone_from(&shared.hostname);
     } else if shared.template.containers.iter().any(|it| it.limits.is_some()) {
         info.linux_info.get_or_insert_default().share_cgroups = Some(false);
     }

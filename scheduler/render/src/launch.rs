@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use protocol::v1::{self, offer};
+use scheduler_core::members::host_name;
 use scheduler_core::model::Images;
 use scheduler_core::template::{Command, Container, Pod, Template};
 use scheduler_core::volumes::replica_launch;
@@ -24,18 +25,7 @@ pub fn instance(
     let (template, instance) = (&*launch.version.spec.template, launch.instance);
     // The persistent volumes are among the resources.
     let Template { containers, pod, network: _, volumes: _, routes: _ } = template;
-    let shared = Shared {
-        template,
-        spec: &launch.version.spec,
-        is_typed: launch.version.spec.definition.is_empty(),
-        prefix: launch.service.segments().next(),
-        namespace_created: launch.namespace_created,
-        author: launch.author,
-        substitute_user: launch.substitute_user,
-        ports: bind(template, &instance.ports),
-        workload: launch.service.to_string(),
-        agent: cluster.agents.get(&instance.agent).map(AsRef::as_ref),
-    };
+    let shared = shared_by_tasks(cluster, launch);
     let name = launch.service.segments().rev().collect::<Vec<_>>().join(".");
     let host = hostname(cluster, instance.agent);
     let mut executor = pod.as_deref().zip(launch.executor).map(|(pod, resources)| {
@@ -65,6 +55,8 @@ pub fn instance(
         let owner = instance.network_of.as_deref().unwrap_or_default();
         message.network_of = template.network.joined().map(|_| owner.to_owned());
         message.checks = check_plan::plan(&shared, container, host);
+        let has_data = instance.index.is_some() || shared.spec.is_exclusive;
+        message.slot = (has_data && message.workload.is_some()).then_some(shared.slot);
         message.is_gated = instance.is_gated;
         message.generations.clone_from(launch.generations);
         let lease = || task_lease::name(launch.service.as_str(), instance.index);
@@ -93,6 +85,25 @@ pub fn instance(
     }
 }
 
+fn shared_by_tasks<'a>(cluster: &'a State, launch: &Launch<'a>) -> Shared<'a> {
+    let (spec, instance) = (&*launch.version.spec, launch.instance);
+    let has_name = spec.template.network.cluster().is_some_and(|own| own.joins.is_none());
+    Shared {
+        template: &spec.template,
+        spec,
+        is_typed: spec.definition.is_empty(),
+        prefix: launch.service.segments().next(),
+        namespace_created: launch.namespace_created,
+        author: launch.author,
+        substitute_user: launch.substitute_user,
+        ports: bind(&spec.template, &instance.ports),
+        workload: launch.service.to_string(),
+        agent: cluster.agents.get(&instance.agent).map(AsRef::as_ref),
+        slot: instance.slot(),
+        hostname: host_name(launch.service, spec, instance).filter(|_| has_name),
+    }
+}
+
 /// Builds the operation that launches a job's task. `write` converts resources to their wire form.
 pub fn attempt(
     cluster: &State,
@@ -111,6 +122,8 @@ pub fn attempt(
         ports: Vec::new(),
         workload: format!("job:{}", launch.job.name),
         agent: cluster.agents.get(&attempt.agent).map(AsRef::as_ref),
+        slot: 1,
+        hostname: None,
     };
     let tasks = template.containers.iter().map(|container| {
         let mut generated = environment::common(hostname(cluster, attempt.agent), &attempt.task);

@@ -4,9 +4,7 @@ use std::borrow::Cow;
 
 use protocol::v1::environment::variable;
 use protocol::v1::{self, command_info};
-use scheduler_core::template::{
-    Artifact, Command, Container, Limit, Limits, NODE_HOSTNAME, Variable,
-};
+use scheduler_core::template::{Artifact, Command, Container, Limit, Limits, Variable, expand};
 use task_launch::LaunchMessage;
 
 use crate::container::{self, Shared, invocation, labels, secret};
@@ -95,11 +93,11 @@ fn expand_hostname<'a>(shared: &Shared<'_>, container: &'a Container) -> Cow<'a,
     let hostname = &agent.description.hostname;
     for variable in container.environment.values_mut() {
         if let Variable::Text(text) = variable {
-            *text = text.replace(NODE_HOSTNAME, hostname);
+            *text = expand(text, hostname, shared.slot);
         }
     }
     for parameter in container.image.iter_mut().flat_map(|image| &mut image.parameters) {
-        parameter.expand_hostname(hostname);
+        parameter.expand_hostname(hostname, shared.slot);
     }
     Cow::Owned(container)
 }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 /// The fields whose values stay as they are, each with its key and its unit.
 #[rustfmt::skip]
-const KEYS: [(&str, &str, &str); 42] = [
+const KEYS: [(&str, &str, &str); 46] = [
     ("image.privileged", "privileged", ""), ("image.pullSecret", "pullSecret", ""), ("image.name", "image", ""),
     ("command.entrypoint", "command", ""), ("killGracePeriod", "stop_grace_period", "s"),
     ("instances", "deploy.replicas", ""), ("count", "deploy.replicas", ""), ("resources.gpus", "gpus", ""),
@@ -31,6 +31,8 @@ const KEYS: [(&str, &str, &str); 42] = [
     ("lifecycle.autoscale.cpus", "x-mesolith.autoscale.cpus", ""), ("lifecycle.autoscale.requests", "x-mesolith.autoscale.requests", ""),
     ("lifecycle.autoscale.scaleDownAfter", "x-mesolith.autoscale.scale_down_after", "s"),
     ("lifecycle.failover.maxLoss", "x-mesolith.failover.max_loss", "s"),
+    ("lifecycle.members.set", "x-mesolith.members.set", ""), ("lifecycle.members.ordered", "x-mesolith.members.ordered", ""),
+    ("lifecycle.members.maxDown", "x-mesolith.members.max_down", ""), ("lifecycle.members.mayStop", "x-mesolith.members.may_stop", ""),
     ("resources.networkBandwidth", "x-mesolith.bandwidth", ""),
     ("schedule.expression", "x-mesolith.schedule", ""), ("schedule.timeZone", "x-mesolith.time_zone", ""),
 ];

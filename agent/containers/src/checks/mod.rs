@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep};
 
 pub use self::connect::connect;
 pub use self::pauses::excuse_until;
+pub use self::probe::check_stop;
 pub(crate) use self::probe::run_hook;
 pub use self::route::request_route;
 use self::runner::Runner;

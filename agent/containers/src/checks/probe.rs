@@ -8,6 +8,7 @@ use agent_model::error_text::error_chain;
 use agent_shim::exec_in_container::{HookSettings, Request};
 use protocol::v1::CommandInfo;
 use task_checks::{Hook, Probe};
+use task_preparation::observation::Observation;
 use tokio::time::timeout;
 
 use super::connect::Target;
@@ -81,6 +82,19 @@ pub(crate) async fn run_hook(hook: &Hook, context: &CheckContext) -> Result<(), 
     let (result, details) =
         run_command(&info, Some(hook), context, LONGEST, &mut Runner::default()).await;
     if result.is_healthy() { Ok(()) } else { Err(details.description) }
+}
+
+/// Runs the command with which a member of a set allows its stop.
+pub async fn check_stop(
+    context: CheckContext,
+    command: Vec<String>,
+    limit: Duration,
+) -> Observation {
+    let (value, arguments) = (command.first().cloned(), command);
+    let info = CommandInfo { shell: Some(false), value, arguments, ..CommandInfo::default() };
+    let (result, details) = run_command(&info, None, &context, limit, &mut Runner::default()).await;
+    let status = if let CheckResult::Exit(code) = result { code.try_into().ok() } else { None };
+    Observation::StopChecked { status, description: details.description }
 }
 
 async fn run_connect(target: Target, limit: Duration) -> Attempt {

@@ -68,6 +68,13 @@ pub enum Effect {
         target: Box<(agent_model::check::TaskIp, task_checks::PortCheck)>,
         request: Box<task_preparation::observation::RouteRequest>,
     },
+    /// Run the command with which a member allows its stop, and report the result.
+    CheckStop {
+        executor: ExecutorKey,
+        container: Box<ContainerLaunch>,
+        command: Vec<String>,
+        limit: Duration,
+    },
     /// Report whether a running container has changed anything in its writable mounts.
     InspectData {
         executor: ExecutorKey,

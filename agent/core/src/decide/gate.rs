@@ -90,7 +90,7 @@ mod tests {
             let uuid = first.uuid().to_vec().into();
             if is_killed {
                 let kill =
-                    Kill { framework_id: "f".into(), task_id: "t".into(), kill_policy: None };
+                    Kill { framework_id: "f".into(), task_id: "t".into(), ..Kill::default() };
                 assert!(!launches(transition, to_agent::Message::Kill(kill)));
                 assert_eq!(transition.state.tasks[&key].state(), TaskState::TaskKilled);
             }

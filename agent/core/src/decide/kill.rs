@@ -14,9 +14,12 @@ use super::subscribe::kill_event;
 use super::{Effect, Transition};
 use crate::state::Executor;
 
+/// Set in the pre-stop hooks of a member that leaves its set.
+const PERMANENT_VARIABLE: &str = "MESOLITH_STOP_PERMANENT";
+
 impl Transition<'_> {
     pub(super) fn kill(&mut self, kill: Kill) {
-        let Kill { framework_id, task_id, kill_policy } = kill;
+        let Kill { framework_id, task_id, kill_policy, is_permanent } = kill;
         let key = TaskKey { framework_id, task_id };
         let Some(task) = self.state.tasks.get(&key) else {
             let state = self.lost_state(&key.framework_id);
@@ -32,6 +35,11 @@ impl Transition<'_> {
         if self.state.executors.get(&executor).is_some_and(Executor::is_custom) {
             self.kill_in_executor(&key, &executor, kill_policy);
         } else {
+            let known = self.state.executors.get(&executor);
+            let container = known.and_then(|known| known.container_of(&key.task_id));
+            if let Some(live) = container.and_then(|id| self.live.containers.get_mut(id)) {
+                live.is_stop_permanent |= is_permanent;
+            }
             self.kill_emulated(&key, &executor, kill_policy.as_ref());
         }
     }
@@ -73,13 +81,17 @@ impl Transition<'_> {
         let task = self.state.task_in(key, &container_id).and_then(|it| self.state.tasks.get(&it));
         let has_hooks = task.is_some_and(|it| !it.message(None).pre_stop.is_empty());
         if has_hooks
-            && let Some(container) = self.container(key, &container_id)
+            && let Some(mut container) = self.container(key, &container_id)
             && let Some(live) = self.live.containers.get_mut(&container_id)
             && live.process.is_some()
             && live.kill_after_hooks.is_none_or(|earlier| earlier <= grace)
         {
             if live.kill_after_hooks.is_none() {
                 live.kill_after_hooks = Some(grace);
+                for hook in container.message.pre_stop.iter_mut().filter(|_| live.is_stop_permanent)
+                {
+                    hook.environment.insert(PERMANENT_VARIABLE.into(), "1".into());
+                }
                 self.effect(Effect::KillAfterHooks(Box::new(container), grace));
             }
         } else {

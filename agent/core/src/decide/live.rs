@@ -106,8 +106,10 @@ pub struct LiveContainer {
     pub skipped_edits: Option<task_launch::SkippedEdits>,
     /// Its replica, if that has changed since the launch.
     pub replica: Option<task_launch::ReplicaStatus>,
-    /// The observations in progress: the requests by their routes, and the inspection of its data.
-    pub(super) inquiries: BTreeSet<Option<String>>,
+    /// The observations in progress.
+    pub(super) inquiries: BTreeSet<task_preparation::observation::Subject>,
+    /// Whether its task is killed to leave a member set.
+    pub(super) is_stop_permanent: bool,
     /// Whether it has exited without changing anything in its writable mounts.
     pub(super) has_spared_data: bool,
     /// Grace period of a kill that arrived before the start.

@@ -21,9 +21,14 @@ impl Transition<'_> {
         inquiry: Inquiry,
     ) -> Option<()> {
         let (executor, container_id) = self.started_command(framework, task)?;
-        let subject = inquiry.route().map(str::to_owned);
+        let subject = inquiry.subject();
         let effect = match inquiry {
             Inquiry::Data => Effect::InspectData { executor, container_id: container_id.clone() },
+            Inquiry::MayStop { command, timeout_ms } => {
+                let container = Box::new(self.container(&executor, &container_id)?);
+                let limit = Duration::from_millis(timeout_ms);
+                Effect::CheckStop { executor, container, command, limit }
+            }
             Inquiry::Route(request) => {
                 let planned = self.live.containers.get(&container_id)?.checked.planned.as_ref()?;
                 let port = planned.port(&request.port)?.clone();
@@ -46,7 +51,7 @@ impl Transition<'_> {
         observation: Observation,
     ) {
         if let Some(live) = self.live.containers.get_mut(container_id) {
-            live.inquiries.remove(&observation.route().map(str::to_owned));
+            live.inquiries.remove(&observation.subject());
         }
         let (framework, task) = (key.framework_id, key.executor_id);
         self.notify(Notice::Observed { framework, task, observation });

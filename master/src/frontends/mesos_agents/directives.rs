@@ -99,7 +99,7 @@ impl Translator {
         Some(match message {
             Message::Launch(launch) => run_task(*launch)?.into(),
             Message::LaunchGroup(group) => run_task_group(*group)?.into(),
-            Message::Kill(agents::Kill { framework_id, task_id, kill_policy }) => {
+            Message::Kill(agents::Kill { framework_id, task_id, kill_policy, .. }) => {
                 KillTask { framework_id: framework_id.into(), task_id: task_id.into(), kill_policy }
                     .into()
             }

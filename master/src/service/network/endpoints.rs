@@ -8,21 +8,36 @@ use network::model::{self, Boundary, HostPort, Published, Workload};
 use protocol::v1::TaskStatus;
 use scheduler_core::State;
 use scheduler_core::jobs::peer_name;
+use scheduler_core::members::host_name;
 use scheduler_core::model::{Instance, Job, Path, Run, Scale, Service, Spec};
 use scheduler_core::services::{Address, former_aliases, yielded};
-use scheduler_core::template::{ClusterNetwork, PublishedPort, Transport};
+use scheduler_core::template::{ClusterNetwork, Container, PublishedPort, Transport};
 use statemachine::{AgentId, TaskId, TaskKey};
+use task_preparation::replica;
 
 use crate::wire::convert::decode_own;
 
 /// Returns the address of a task on the cluster network, once it has reported one, and until it terminates.
 pub(crate) fn container_address(cluster: &statemachine::State, task: &TaskKey) -> Option<Ipv4Addr> {
+    reported(cluster, task).map(|(address, _)| address)
+}
+
+/// Like [`container_address`], with the id of the container that has the address.
+fn reported(cluster: &statemachine::State, task: &TaskKey) -> Option<(Ipv4Addr, String)> {
     let task = cluster.tasks.get(task).filter(|it| !it.state.is_terminal())?;
     task.statuses.iter().rev().find_map(|status| {
-        let networks = decode_own::<TaskStatus>(&status.payload).container_status?.network_infos;
-        let network = networks.iter().find(|it| it.name() == model::NAME)?;
-        network.ip_addresses.first()?.ip_address().parse().ok()
+        let container = decode_own::<TaskStatus>(&status.payload).container_status?;
+        let network = container.network_infos.iter().find(|it| it.name() == model::NAME)?;
+        let address = network.ip_addresses.first()?.ip_address().parse().ok()?;
+        let id = container.container_id.map(|own| own.parent.map_or(own.value, |it| it.value));
+        Some((address, id.unwrap_or_default()))
     })
+}
+
+/// Returns the host name that the agent gives a container without a name or a replica.
+fn default_host_name(spec: &Spec, container: String) -> String {
+    let is_docker = spec.template.containers.iter().any(Container::is_docker);
+    if is_docker { replica::hostname(replica::container_of(&container)) } else { container }
 }
 
 /// A workload for the feed.
@@ -40,11 +55,11 @@ pub(super) struct States<'a> {
 }
 
 impl States<'_> {
-    /// Returns a task's address, unless its agent no longer has the subnet that contains it.
-    fn address(self, agent: AgentId, task: &TaskId) -> Option<Ipv4Addr> {
+    /// Returns a task's address and container, unless its agent no longer has the subnet that contains the address.
+    fn address(self, agent: AgentId, task: &TaskId) -> Option<(Ipv4Addr, String)> {
         let key = TaskKey { framework: self.scheduler.framework?, task: task.clone() };
         let subnet = self.scheduler.platform.network.hosts.get(&agent)?.subnet;
-        container_address(self.cluster, &key).filter(|it| subnet.contains(it))
+        reported(self.cluster, &key).filter(|(address, _)| subnet.contains(address))
     }
 
     /// Returns whether a service that is not removed has this path as its id or as an alias, or publishes this port.
@@ -78,7 +93,7 @@ impl States<'_> {
             .min_by_key(|instance| instance.version)
             .map(|instance| service.policy_of(instance));
         let mut has_former = !aliases.is_empty();
-        for former in oldest.into_iter().flat_map(published_by) {
+        for former in oldest.into_iter().flat_map(|spec| published_by(spec, None)) {
             if let Some(current) =
                 workload.published.iter_mut().find(|current| current.port == former.port)
             {
@@ -126,7 +141,7 @@ impl States<'_> {
         };
         let running = service.instances.values().filter(|it| !it.is_stopped() && !is_replaced(it));
         for instance in running.filter(|it| it.network_of.is_none()) {
-            let Some(address) =
+            let Some((address, container)) =
                 instance.tasks.iter().find_map(|it| self.address(instance.agent, &it.id))
             else {
                 is_incomplete = true;
@@ -134,13 +149,20 @@ impl States<'_> {
             };
             let is_ready = endpoints.contains(&instance.id);
             workload.instances.push(model::Instance { address, is_ready, index: instance.index });
-            let own = published_by(service.policy_of(instance));
+            let spec = service.policy_of(instance);
+            let own = published_by(spec, Some(instance.slot()));
             if !workload.published.is_empty() && own != workload.published {
                 workload.instance_ports.insert(address, own);
             }
-            let Some(replica) = instance.replica else { continue };
-            let numbered = prefixes.iter().map(|prefix| format!("{prefix}-{}", replica.number));
-            for name in numbered.chain([replica.hostname()]) {
+            let default = || match instance.replica {
+                Some(replica) => replica.hostname(),
+                None => default_host_name(spec, container),
+            };
+            let host = host_name(&service.id, spec, instance).unwrap_or_else(default);
+            workload.host_names.insert(address, host.clone());
+            let numbered = prefixes.iter().filter(|_| instance.replica.is_some());
+            let numbered = numbered.map(|prefix| format!("{prefix}-{}", instance.slot()));
+            for name in numbered.chain(instance.replica.map(|it| it.hostname())).chain([host]) {
                 // During an update, two instances have the same number.
                 if is_ready || !workload.instance_names.contains_key(&name) {
                     workload.instance_names.insert(name, address);
@@ -162,7 +184,12 @@ impl States<'_> {
         let mut is_incomplete = false;
         let runs = job.started().filter(|it| network(it).is_some());
         for (run, attempt) in runs.flat_map(|run| run.running.values().map(move |it| (run, it))) {
-            let address = self.address(attempt.agent, &attempt.task);
+            let (address, container) = self.address(attempt.agent, &attempt.task).unzip();
+            if let Some((address, container)) = address.zip(container) {
+                let name = default_host_name(&job.spec_of(run).task, container);
+                workload.instance_names.insert(name.clone(), address);
+                workload.host_names.insert(address, name);
+            }
             is_incomplete |= address.is_none();
             if job.spec_of(run).policy.is_gang {
                 workload.peers.extend(address.map(|it| (peer_name(run.number, attempt.index), it)));
@@ -194,12 +221,14 @@ fn port(declared: PublishedPort) -> Published {
     }
 }
 
-fn published_by(spec: &Spec) -> Vec<Published> {
+/// Lists the published ports that lead to the instance with a number or, with `None`, to any.
+fn published_by(spec: &Spec, slot: Option<u32>) -> Vec<Published> {
     spec.template
         .network
         .cluster()
         .into_iter()
         .flat_map(|settings| &settings.published)
+        .filter(|port| slot.is_none() || port.slot.is_none() || port.slot == slot)
         .copied()
         .map(port)
         .collect()

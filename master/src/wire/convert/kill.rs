@@ -13,6 +13,7 @@ pub(crate) fn kill_policy(
     max_grace_ns: Option<u64>,
 ) -> Option<KillPolicy> {
     let given: Option<KillPolicy> = (!given.is_empty()).then(|| decode_own(given));
+    let given = given.filter(|policy| policy.grace_period.is_some());
     let Some(max) = max_grace_ns else { return given };
     let max = i64::try_from(max).unwrap_or(i64::MAX);
     let own = || decode_own::<TaskInfo>(&task?.payload).kill_policy;

@@ -56,12 +56,13 @@ variants!(task_preparation::VolumeKind => VolumeKind in volume_kind {
     Named, External, Directory, File, Anchor, Anonymous, HostPath,
 } else Self::Named);
 
-variants!(observation::Inquiry => Inquiry in inquiry { Route(request), Data });
+variants!(observation::Inquiry => Inquiry in inquiry { Route(request), Data, MayStop { command, timeout_ms } });
 fields!(observation::RouteRequest => RouteRequest { route, port, host, prefix, strips_prefix, is_h2c, timeout_ms });
 variants!(observation::Observation => Observation in observation {
     Response { route, status },
     NoResponse { route, cause },
     Data { is_unchanged },
+    StopChecked { status, description },
 });
 fields!(observation::Visits => Visits { service, instance, requests, errors });
 

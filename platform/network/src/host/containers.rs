@@ -21,6 +21,9 @@ pub struct Container {
     pub namespace: PathBuf,
     /// The key of its workload. A task of another framework has none.
     pub workload: Option<String>,
+    /// The number of an instance that keeps its address.
+    #[serde(default)]
+    pub slot: Option<u32>,
     /// The servers that resolve other names for it, instead of the host's.
     pub name_servers: Vec<IpAddr>,
     /// Its workload when it started, which applies while the directory lacks it.

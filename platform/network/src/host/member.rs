@@ -13,6 +13,7 @@ use tokio::sync::{Notify, watch};
 
 use super::containers::{self, Container};
 use super::plane::{Config, Plane};
+use super::reservations::Reservations;
 use super::{DIRECTORY, monitor, probe};
 use crate::feed::{Reporter, View};
 use crate::kernel::{nft, veth};
@@ -26,6 +27,8 @@ const IDLE_DELAY: Duration = Duration::from_secs(5);
 /// How long a container waits for the network, and how often it checks.
 const ATTACH_TIMEOUT: Duration = Duration::from_secs(15);
 const ATTACH_INTERVAL: Duration = Duration::from_millis(10);
+/// How long a member waits for the removal of its previous container, which has its address.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// In a burst, changes are collected for this long, because each update starts a process.
 const BATCH_DELAY: Duration = Duration::from_millis(50);
 
@@ -54,6 +57,7 @@ pub struct Member {
     /// Locked while a container is connected. The kernel has one lock for interfaces, and a write to their parameters spins
     /// until that is free.
     last_address: Mutex<Option<Ipv4Addr>>,
+    reservations: Mutex<Reservations>,
     findings: Mutex<Findings>,
     /// The settings of the kernel's tunnel.
     applied: watch::Sender<Option<Settings>>,
@@ -79,6 +83,7 @@ impl Member {
             work_dir: work_dir.to_owned(),
             last_address: Mutex::new(containers.keys().next_back().copied()),
             containers: Mutex::new(containers),
+            reservations: Mutex::new(Reservations::read(&work_dir.join(DIRECTORY))),
             ..Self::default()
         }
     }
@@ -215,10 +220,7 @@ impl Member {
         interface: &str,
         link: (Ipv4Net, u32),
     ) -> io::Result<Ipv4Addr> {
-        let mut last = lock(&self.last_address);
-        let address = veth::connect((&container.namespace, interface), link, *last)?;
-        *last = Some(address);
-        drop(last);
+        let address = self.claim_address(&container, interface, link)?;
         containers::write(&self.work_dir.join(DIRECTORY), address, &container)?;
         lock(&self.containers).insert(address, container);
         let earlier = self.revision.fetch_add(1, Ordering::AcqRel);
@@ -230,6 +232,38 @@ impl Member {
                 self.reconcile(plane);
             }
             plane.readiness().map_err(io::Error::other)?;
+        }
+        Ok(address)
+    }
+
+    /// Creates a container's interface with a free address, which is the same as before for a member.
+    fn claim_address(
+        &self,
+        container: &Container,
+        interface: &str,
+        link: (Ipv4Net, u32),
+    ) -> io::Result<Ipv4Addr> {
+        let member = container.workload.clone().zip(container.slot);
+        let (own, began) = (lock(&self.reservations).of(member.as_ref()), Instant::now());
+        while own.is_some_and(veth::exists) && began.elapsed() < HANDOVER_TIMEOUT {
+            std::thread::sleep(ATTACH_INTERVAL);
+        }
+        let reserving = lock(&self.reservations).workloads();
+        let is_known = |key: &String| {
+            lock(&self.plane).as_ref().is_some_and(|it| it.directory.workloads.contains_key(key))
+        };
+        let existing: BTreeSet<String> = reserving.into_iter().filter(is_known).collect();
+        let (mut last, mut reservations) = (lock(&self.last_address), lock(&self.reservations));
+        let candidates =
+            reservations.candidates(link.0, *last, member.as_ref(), |key| existing.contains(key));
+        let address = veth::connect((&container.namespace, interface), link, candidates)?;
+        if Some(address) != own {
+            *last = Some(address);
+        }
+        if let Err(error) =
+            reservations.assign(&self.work_dir.join(DIRECTORY), address, member.as_ref())
+        {
+            tracing::warn!(%address, %error, "cannot record the reservation of an address");
         }
         Ok(address)
     }

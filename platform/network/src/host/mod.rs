@@ -10,6 +10,7 @@ mod plane;
 mod ports;
 mod probe;
 mod removal;
+mod reservations;
 mod resolver;
 mod supervisor;
 

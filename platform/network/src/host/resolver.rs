@@ -23,6 +23,8 @@ const READ_PAUSE_MAX: Duration = Duration::from_millis(200);
 pub enum Reply {
     /// Responds with these addresses, or without any that the name does not exist.
     Answer(Option<Vec<Ipv4Addr>>),
+    /// Responds to a reverse lookup with this host name.
+    Pointer(String),
     /// Asks other name servers.
     Forward {
         /// The container's own choice. If it is empty, the host's servers apply.
@@ -95,6 +97,7 @@ impl Resolver {
                 }
                 Reply::Answer(Some(addresses))
             }
+            Lookup::Pointer(name) => Reply::Pointer(name),
             Lookup::Missing => Reply::Answer(None),
             Lookup::Foreign => {
                 let is_confined = identity.namespace.is_some();

@@ -8,7 +8,7 @@ use super::conntrack::{self, Direction};
 use super::reset;
 use super::rules::Desired;
 use super::tunnel::Tunnel;
-use crate::model::{HostPort, Settings, gateway};
+use crate::model::{HostPort, Instance, Settings, gateway};
 
 /// Where flows may lead.
 #[derive(Clone, Debug, Default)]
@@ -17,7 +17,7 @@ pub(super) struct Flows {
     services: BTreeMap<Ipv4Addr, Vec<Ipv4Addr>>,
     /// The endpoints of each published port.
     ports: BTreeMap<HostPort, Vec<Ipv4Addr>>,
-    /// All instances, including the withdrawn ones.
+    /// All instances, including the withdrawn ones, unless their hosts are lost.
     instances: BTreeSet<Ipv4Addr>,
     /// The instances that have disappeared since the last sweep.
     gone: BTreeSet<Ipv4Addr>,
@@ -43,7 +43,14 @@ impl Flows {
             let ports = workload.published.iter().map(|it| it.port);
             let ports = ports.filter(|it| desired.ports.contains(it));
             next.ports.extend(ports.map(|it| (it, workload.endpoints().collect())));
-            next.instances.extend(workload.instances.iter().map(|it| it.address));
+            // Neither the masters nor this host reach it, and its clients have another instance to turn to.
+            let is_lost = |it: &&Instance| {
+                !it.is_ready
+                    && workload.endpoints().next().is_some()
+                    && desired.avoided.iter().any(|subnet| subnet.contains(&it.address))
+            };
+            let present = workload.instances.iter().filter(|it| !is_lost(it));
+            next.instances.extend(present.map(|it| it.address));
         }
         next.instances.extend(desired.containers.keys());
         next.gone = self

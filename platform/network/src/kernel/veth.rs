@@ -27,17 +27,17 @@ pub(crate) fn exists(address: Ipv4Addr) -> bool {
         .map_or_else(|error| error.raw_os_error() != Some(nix::libc::ENODEV), |_| true)
 }
 
-/// Gives a namespace the first free address of `subnet` after `last`, and a default route.
+/// Gives a namespace the first free address among `candidates`, and a default route.
 pub(crate) fn connect(
     (namespace, interface): (&Path, &str),
     (subnet, mtu): (Ipv4Net, u32),
-    last: Option<Ipv4Addr>,
+    candidates: Vec<Ipv4Addr>,
 ) -> io::Result<Ipv4Addr> {
     let (host, gateway) = (Links::of_host()?, gateway(subnet));
-    let later = subnet.hosts().filter(|it| Some(*it) > last);
-    let candidates = later.chain(subnet.hosts()).filter(|it| *it != gateway);
-    let claimed =
-        host.claim_address(&Veth { prefix: PREFIX, namespace, interface, mtu }, candidates)?;
+    let claimed = host.claim_address(
+        &Veth { prefix: PREFIX, namespace, interface, mtu },
+        candidates.into_iter(),
+    )?;
     let (address, name) =
         claimed.ok_or_else(|| io::Error::other(format!("no address is free in {subnet}")))?;
     prepare(&name)?;

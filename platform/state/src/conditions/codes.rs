@@ -131,6 +131,7 @@ codes! {
     REQUESTS = "requests", "service", Viewers, History, Critical, IfLasting;
     REQUESTS_FAILING = "requests-failing", "service", Viewers, Collected, Critical, Outage("Requests to service {} are failing");
     SCALING_LIMITED = "scaling-limited", "service", Viewers, State, Warning, Outage("Service {} cannot scale");
+    STOP_BLOCKED = "stop-blocked", "service", Viewers, State, Warning, Risk("A planned stop of service {} is blocked");
     FAILED_OVER = "failed-over", "service", Viewers, State, Warning, OfEvent;
     FAILOVER_BLOCKED = "failover-blocked", "service", Viewers, State, Warning, Risk("Service {} cannot fail over");
 
@@ -153,6 +154,7 @@ codes! {
     PREPARATION = "preparation", "service", Viewers, Plan, Warning, IfLasting;
     RESTART_POLICY = "restart-policy", "service", Viewers, Plan, Warning, IfLasting;
     UPDATE_LIMIT = "update-limit", "service", Viewers, Plan, Warning, Requested;
+    MEMBER_SET = "member-set", "service", Viewers, Plan, Warning, Requested;
     PROMOTION = "promotion", "service", Viewers, Plan, Warning, Requested;
     PAUSED = "paused", "job", Viewers, Plan, Warning, Requested;
     EARLIER_RUN = "earlier-run", "job", Viewers, Plan, Warning, Requested;

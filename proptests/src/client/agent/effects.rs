@@ -101,6 +101,13 @@ impl Agent {
             Effect::RequestRoute { executor, container, request, .. } => {
                 self.request_route(executor, container.id, request.route, env);
             }
+            Effect::CheckStop { executor, container, .. } => {
+                let found = task_preparation::observation::Observation::StopChecked {
+                    status: Some(0),
+                    description: String::new(),
+                };
+                self.inputs.push_back(Input::Observed(executor, container.id, found));
+            }
             Effect::InspectData { executor, container_id } => {
                 let is_unchanged =
                     self.program_of(&container_id).is_some_and(|own| own.spares_data());

@@ -108,6 +108,7 @@ impl Oracle {
             }
         }
         capacity::cover(all, states, &self.scheduled.1);
+        exact = exact.and(super::members::check(all, states, &self.scheduled.1));
         all.processes.retain(|_, process| {
             let is_over = process.end.is_some() && process.record(states.cluster).is_none();
             if is_over {

@@ -8,6 +8,7 @@ mod discovery;
 mod hooks;
 mod images;
 mod indexes;
+mod members;
 mod order;
 mod outages;
 mod process;

@@ -116,7 +116,7 @@ impl Wire for BareWire {
         None
     }
 
-    fn kill_policy(&self, _: u32) -> Bytes {
+    fn kill_policy(&self, _: Option<u32>, _: bool) -> Bytes {
         Bytes::new()
     }
 

@@ -69,6 +69,13 @@ impl Reader<'_> {
             self.report.error(field, "is allowed only in a job");
         }
         self.check_scaling(&given, &source);
+        let mut published =
+            given.template.network.cluster().into_iter().flat_map(|it| &it.published);
+        if (given.lifecycle.members.is_some() || published.any(|port| port.slot.is_some()))
+            && let Err(cause) = super::require_level(self.context, "a member set")
+        {
+            self.report.error((source.locate)("lifecycle/members"), cause);
+        }
         let failover_field = self.check_failover(&given, &source);
         // A definition that omits it must not discard the kept containers.
         given.lifecycle.keeps_containers |= self

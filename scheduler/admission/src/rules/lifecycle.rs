@@ -30,7 +30,11 @@ pub(crate) fn check_lifecycle(
         stop_timeout,
         autoscale: _,
         failover: _,
+        members,
     } = lifecycle;
+    if let Some(members) = members {
+        super::members::check_members(members, template, &mut *error);
+    }
     if *keeps_containers && template.pod.is_some() {
         error("lifecycle/keepsContainers", "is not supported in a pod");
     }

@@ -4,6 +4,7 @@
 
 mod container;
 mod lifecycle;
+mod members;
 mod ports;
 mod storage;
 

@@ -7,14 +7,17 @@ use routes::types::{FieldChange, JobAction, JobChange, Plan, PlannedEffect, Plan
 use scheduler::compare::{Definition, Difference, Notation};
 use scheduler_admission::Context;
 use scheduler_admission::json::timestamp;
-use scheduler_core::Event;
 use scheduler_core::jobs::{cron_warnings, split_zone};
+use scheduler_core::members::set_size;
 use scheduler_core::model::operations::Effect;
-use scheduler_core::model::{ActionKind, JobName, JobSpec, Path, Version, Workload};
-use scheduler_core::placement::{Demand, Site, never_fits, prohibition, simulate};
+use scheduler_core::model::{
+    ActionKind, JobName, JobSpec, Operator, Path, Service, Version, Workload,
+};
+use scheduler_core::placement::{Demand, Site, capable_agents, never_fits, prohibition, simulate};
 use scheduler_core::preemption::{is_withheld, select};
 use scheduler_core::services::{self, forecast, resize_obstacle};
 use scheduler_core::volumes::{list_of, site};
+use scheduler_core::{Event, State, View};
 
 use super::deployments::kind;
 use super::jobs::next_runs;
@@ -22,6 +25,9 @@ use super::preemption::victims;
 
 /// The number of jobs, and of tasks per job, for which a dry run predicts the placement.
 const FORECASTS_MAX: usize = 100;
+
+/// The smallest set that can lose a member and keep a majority.
+const QUORUM_MEMBERS_MIN: usize = 3;
 
 /// Lists the fields that differ.
 pub(crate) fn between(
@@ -90,6 +96,8 @@ pub(crate) fn of_services(
         if matches!(action.kind, ActionKind::Start | ActionKind::Restart) && planned.desired > 0 {
             let spec = after.service(id).map(|service| &service.current.spec);
             planned.warnings.extend(spec.and_then(|spec| never_fits(context.view, &spec.needs)));
+            let service = after.service(id);
+            planned.warnings.extend(service.and_then(|it| crowded_set(&after, context.view, it)));
             planned.forbidden =
                 spec.and_then(|spec| prohibition(context.view, spec, site.as_ref()));
             planned.reason = planned.reason.or_else(|| planned.forbidden.clone());
@@ -101,6 +109,18 @@ pub(crate) fn of_services(
         (steps.iter().map(|it| marathon::step(it)), services.iter().all(|it| it.reason.is_none()));
     let effects = effects(&services::effects(context.state, &after, events));
     Plan { steps: steps.collect(), fits, services, ignored_fields, effects }
+}
+
+/// Describes a member set that could keep a quorum, and has more members than hosts.
+fn crowded_set(state: &State, view: View<'_>, service: &Service) -> Option<String> {
+    let members = Some(set_size(state, service)).filter(|count| *count >= QUORUM_MEMBERS_MIN)?;
+    let spec = &service.current.spec;
+    // A member that is bound to its host is spread by its author.
+    let is_bound = spec.needs.constraints.iter().any(|it| matches!(it.operator, Operator::Is(_)));
+    let hosts = Some(capable_agents(view, spec)).filter(|hosts| *hosts < members && !is_bound)?;
+    Some(format!(
+        "its set has {members} members and {hosts} suitable host(s), so it cannot be spread; add hosts"
+    ))
 }
 
 /// Words the consequences of a change. They name only what its principal may change.

@@ -7,7 +7,7 @@ use super::application::Kind;
 use super::context::{Context, Draft, add, seconds};
 use crate::node::Node;
 
-const OF_SERVICES: [&str; 13] = [
+const OF_SERVICES: [&str; 14] = [
     "allow",
     "autoscale",
     "bandwidth",
@@ -17,6 +17,7 @@ const OF_SERVICES: [&str; 13] = [
     "failover",
     "ingress",
     "job",
+    "members",
     "monitor",
     "priority",
     "scratch",
@@ -81,6 +82,9 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     }
     if let Some(settings) = extension.get("failover").filter(|_| draft.kind == Kind::Service) {
         super::failover::translate(context, draft, settings);
+    }
+    if let Some(settings) = extension.get("members").filter(|_| draft.kind == Kind::Service) {
+        super::members::translate(context, draft, settings);
     }
     for it in one_or_many(extension, "ingress") {
         super::route::translate(context, draft, it);

@@ -72,6 +72,7 @@ fn dependencies<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
 fn default_policy(draft: &Draft<'_>) -> &'static str {
     let has = |key| draft.node.get(key).is_some_and(|it| it.is_map() || !it.items().is_empty());
     let is_server = ["ports", "expose"].into_iter().any(has)
+        || !draft.service.template.volumes.is_empty()
         || draft.node.get("healthcheck").is_some_and(|it| it.items_of("test").len() > 1)
         || draft.node.get(EXTENSION).is_some_and(|it| it.get("ingress").is_some());
     if draft.kind == Kind::Service && (is_server || draft.is_global()) { "always" } else { "no" }

@@ -8,8 +8,8 @@ use super::context::{Context, Draft, EXTENSION};
 use super::extension::one_or_many;
 use super::host_paths::{host, is_local};
 use super::local_paths::local;
-use super::traefik;
 use super::volumes::{complete, named};
+use super::{slots, traefik};
 use crate::node::Node;
 
 pub(super) fn volumes<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
@@ -52,7 +52,12 @@ pub(super) fn volumes<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
                 }
                 context.set(draft, mount, Flag::Volume, target);
             }
-            ("volume", Some(name)) => named(context, draft, mount, name.as_str()),
+            ("volume", Some(name)) => match context.resource("volumes", name.as_str()) {
+                Some(own) if slots::is_per_slot(own) => {
+                    slots::volume(context, draft, mount, (name.as_str(), own));
+                }
+                _ => named(context, draft, mount, name.as_str()),
+            },
             ("bind", Some(path)) if path.as_str().ends_with("/docker.sock") => {
                 if traefik::reads_labels(draft.node) {
                     traefik::translate(context, draft, mount);

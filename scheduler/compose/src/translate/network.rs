@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use container_model::{Flag, NODE_HOSTNAME};
+use container_model::{Flag, has_placeholder};
 use scheduler_core::template::{
     ClusterNetwork, Labels, NamedNetwork, Network, PROBED_PORTS_MAX, PublishedPort, Transport,
 };
@@ -215,7 +215,7 @@ fn check_driver_options(context: &mut Context<'_>, network: &Node) {
 /// Returns the names that a service asks for, apart from its own.
 fn claims<'a>(context: &Context<'a>, name: &str, service: &'a Node) -> Vec<(String, &'a Node)> {
     let own = ["container_name", "hostname"].into_iter().filter_map(|key| service.get(key));
-    let own = own.filter(|it| !it.as_str().contains(NODE_HOSTNAME));
+    let own = own.filter(|it| !has_placeholder(it.as_str()));
     let attached = service.entries_of("networks").flat_map(|(_, it)| it.items_of("aliases"));
     let mut all: Vec<_> =
         own.chain(attached).map(|it| (it.as_str().to_ascii_lowercase(), it)).collect();
@@ -295,14 +295,20 @@ fn publish(
     if has_routes && protocol == Transport::Tcp && [80, 443].contains(&number) {
         return context.warn(port, "not published, because the ingress listens on that port");
     }
-    if first != last {
+    let shared = PublishedPort { port: number, target, protocol, loopback, slot: None };
+    let mut ports = vec![shared];
+    if first != last && !draft.service.template.volumes.is_empty() {
+        ports = super::slots::ports(context, draft, (port, last), shared);
+    } else if first != last {
         context.warn(port, format!("only port {first} is published, and it reaches all instances"));
     }
     if let Some(it) = port.get("mode").filter(|it| it.as_str() != "ingress") {
         context.warn(it, "ignored: the port reaches all instances; use `network_mode: host`");
     }
     // Admission rejects far fewer, and each further one would be compared with all.
-    if cluster.published.len() < scheduler_admission::schema::ITEMS_MAX {
-        add(&mut cluster.published, PublishedPort { port: number, target, protocol, loopback });
+    for own in ports {
+        if cluster.published.len() < scheduler_admission::schema::ITEMS_MAX {
+            add(&mut cluster.published, own);
+        }
     }
 }

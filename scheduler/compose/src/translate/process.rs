@@ -1,6 +1,8 @@
 //! Translates the command and the keys that are flags of `docker run`.
 
-use container_model::{DeviceMapping, Flag, LogDriver, LogOptions, NODE_HOSTNAME, Sysctl, Ulimit};
+use container_model::{
+    DeviceMapping, Flag, LogDriver, LogOptions, Sysctl, Ulimit, has_placeholder,
+};
 use scheduler_admission::harmless::LOCKED_BYTES_MAX;
 use scheduler_core::template::{Command, Variable};
 
@@ -43,7 +45,7 @@ pub(super) fn command<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     }
     let values = draft.node.entries_of("environment").map(|(_, it)| it);
     draft.container.expands_hostname =
-        values.chain(draft.node.get("hostname")).any(|it| it.as_str().contains(NODE_HOSTNAME));
+        values.chain(draft.node.get("hostname")).any(|it| has_placeholder(it.as_str()));
     let node = draft.take("stop_grace_period").unwrap_or(draft.node);
     let grace = seconds(node.as_str()).unwrap_or(GRACE_SECONDS);
     draft.container.kill_grace_period = Some(context.bounded(node, grace));

@@ -16,7 +16,7 @@ use crate::node::Node;
 use crate::syntax::units;
 
 /// The disk space that a volume reserves. It is no limit.
-const VOLUME_MEGABYTES: f64 = 128.0;
+pub(super) const VOLUME_MEGABYTES: f64 = 128.0;
 
 /// Lists the mounts of all services that have the same source as this one.
 pub(super) fn users<'a, 'c>(context: &'c Context<'a>, mount: &Node) -> &'c [User<'a>] {

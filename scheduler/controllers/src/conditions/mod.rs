@@ -17,6 +17,7 @@ mod reports_tests;
 mod survey;
 #[cfg(test)]
 mod tests;
+mod turns;
 mod workloads;
 
 pub use self::backups::Overdue;

@@ -51,6 +51,7 @@ pub(super) fn check(
         }
         unplaced.extend(status.demand.is_some().then(|| (code.key(id), service.id.clone())));
     }
+    super::turns::check(state, view, findings);
     for service in state.services.values() {
         check_crashes(service, view.now, findings);
         if let Some(problem) = of_scaling(service) {

@@ -60,6 +60,7 @@ impl Step<'_> {
                     self.record_data(id, task, is_unchanged);
                     continue;
                 }
+                Observation::StopChecked { .. } => continue,
                 Observation::Response { route, status } => {
                     (route, (status >= 500).then(|| format!("responds with {status}")))
                 }

@@ -5,6 +5,7 @@
 mod adopted_images;
 mod agenda;
 mod claims;
+mod consent;
 mod contact;
 mod crowding;
 mod data_use;
@@ -122,6 +123,9 @@ pub struct Scheduler {
     successors: successor_requests::Requests,
     move_preparations: preparation::MovePreparations,
     watches: BTreeMap<Path, watch::Watch>,
+    consents: consent::Consents,
+    /// The services whose rollout waits for its turn in a member set.
+    queued: BTreeSet<Path>,
     /// The services that wait for each prerequisite.
     followers: BTreeMap<Path, BTreeSet<Path>>,
     /// Whether a registered agent may have a mark from Mesos that is not applied yet.
@@ -143,6 +147,8 @@ impl Scheduler {
             successors: BTreeMap::new(),
             move_preparations: BTreeMap::new(),
             watches: BTreeMap::new(),
+            consents: BTreeMap::new(),
+            queued: BTreeSet::new(),
             followers: BTreeMap::new(),
             state,
             options,

@@ -2,6 +2,7 @@
 
 use statemachine::{AgentId, Session};
 use task_orders::Notice;
+use task_preparation::observation::Observation;
 
 use super::Scheduler;
 
@@ -28,6 +29,11 @@ impl Scheduler {
                 self.receive_verdict(agent, session, verdict);
             }
             Notice::DataUnclaimed { data, .. } => drop(self.agenda.unclaimed.insert(agent, data)),
+            Notice::Observed {
+                task,
+                observation: Observation::StopChecked { status, description },
+                ..
+            } => drop(self.receive_consent(agent, &task, (status, &description))),
             Notice::Observed { task, observation, .. } => {
                 self.receive_observation(agent, &task, &observation);
             }

@@ -1,6 +1,5 @@
 //! Executes the plan of a service, and advances deployments.
 
-use bytes::Bytes;
 use statemachine::task::Kill;
 use statemachine::{TaskId, TaskKey, Time};
 
@@ -8,7 +7,9 @@ use super::Step;
 use super::project_routes::Confirmation;
 use crate::event::Event;
 use crate::model::{Instance, Outcome, Path, Rollout, Scale, Service, StopCause, Uuid, Workload};
-use crate::services::{Plan, RECONNECT_GRACE_MS, current_failure, plan, stops_after, withdrawal};
+use crate::services::{
+    Plan, RECONNECT_GRACE_MS, current_failure, leaves_set, plan, stops_after, withdrawal,
+};
 use crate::volumes::former_tasks;
 
 impl Step<'_> {
@@ -24,6 +25,7 @@ impl Step<'_> {
     }
 
     pub(super) fn supervise(&mut self, id: &Path) {
+        self.record_refusals(id);
         let inquiry_at = self.review_update(id);
         if self.follow_prerequisites(id) || self.attach_data(id) {
             return;
@@ -44,6 +46,8 @@ impl Step<'_> {
             agenda.set_timer(key, None);
             agenda.per_agent.remove(id);
             self.scheduler.preparations.remove(id);
+            self.scheduler.consents.remove(id);
+            self.scheduler.queued.remove(id);
             // The events of a group volume name its group.
             return self.wake_volume_users(id);
         };
@@ -67,6 +71,7 @@ impl Step<'_> {
             return self.fail_deployment(&service, rollout.deployment, &rejection);
         }
         self.await_project_routes(&service, &mut plan);
+        let is_queued = self.await_consent(&service, &mut plan);
         let launch = plan.launch.take().and_then(|(version, mut demand)| {
             self.steer(key, &mut demand);
             demand.avoidance.prepared = self.scheduler.prepared_agents(id);
@@ -77,8 +82,9 @@ impl Step<'_> {
         });
         self.scheduler.agenda.set_waiting(key, launch, now);
         self.stop_instances(&service, &plan);
-        let deadline =
-            service.active_rollout().and_then(|it| self.follow_rollout(&service, it, &plan));
+        let rollout =
+            service.active_rollout().filter(|it| !self.waits_in_set(&service, it, is_queued));
+        let deadline = rollout.and_then(|it| self.follow_rollout(&service, it, &plan));
         self.scheduler
             .agenda
             .set_timer(key, [plan.wake, deadline, review_at].into_iter().flatten().min());
@@ -90,6 +96,22 @@ impl Step<'_> {
         if plan.is_converged {
             self.kill_orphans(id);
         }
+    }
+
+    /// Returns whether the deadline of a rollout is suspended. The time in which it waits for its turn does not count.
+    fn waits_in_set(&mut self, service: &Service, rollout: &Rollout, is_queued: bool) -> bool {
+        let Rollout { deployment, healthy, .. } = *rollout;
+        let is_outdated = |it: &Instance| service.is_outdated(it, &service.current);
+        if is_queued && service.instances.values().any(|instance| is_outdated(instance)) {
+            self.scheduler.queued.insert(service.id.clone());
+            return true;
+        }
+        let was_queued = self.scheduler.queued.remove(&service.id);
+        if was_queued {
+            let service = service.id.clone();
+            self.record(&Event::RolloutProgressed { deployment, service, healthy });
+        }
+        was_queued
     }
 
     fn stop_instances(&mut self, service: &Service, plan: &Plan) {
@@ -130,8 +152,11 @@ impl Step<'_> {
             let owner = self.scheduler.state.instance_of(id);
             let timeout =
                 owner.and_then(|(service, _)| service.current.spec.lifecycle.stop_timeout);
-            let policy =
-                timeout.map_or_else(Bytes::new, |it| self.host.view().wire.kill_policy(it));
+            let is_permanent = owner.is_some_and(|(service, instance)| {
+                service.version_of(instance).spec.template.has_hooks_or_joins()
+                    && leaves_set(&self.scheduler.state, service, instance)
+            });
+            let policy = self.host.view().wire.kill_policy(timeout, is_permanent);
             self.send(Kill { framework, task: id.clone(), agent: None, policy });
         }
     }

@@ -35,6 +35,7 @@ impl Step<'_> {
                 if let Some(transfer) = transfer.filter(|it| matches!(it.source, Source::Agent(_)))
                 {
                     self.prepare_move((*number, &*transfer), *target)?;
+                    self.permit_move(&transfer)?;
                 }
             }
             Command::AdvanceTransfer { number, phase: Phase::Failed(_) } => {

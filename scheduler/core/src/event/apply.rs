@@ -150,6 +150,11 @@ impl State {
             Event::InstanceContactChanged { service, instance, silence } => {
                 self.instance_mut(service, *instance)?.silence = *silence;
             }
+            Event::StopRefusalChanged { service, task, refusal } => {
+                let refusals = &mut self.service_mut(service)?.refusals;
+                refusals.remove(task);
+                refusals.insert(task.clone(), refusal.clone()?);
+            }
             Event::InstanceWithdrawn { service, instance, stopping } => {
                 self.instance_mut(service, *instance)?.stopping = Some(*stopping);
             }

@@ -159,6 +159,8 @@ events! {
     InstanceReady { service: Path, instance: Uuid },
     /// The agent of an instance is out of contact or, with `None`, in contact again.
     InstanceContactChanged { service: Path, instance: Uuid, silence: Option<Silence> },
+    /// A member of a set has refused a planned stop or, with `None`, has allowed it or is no longer due to stop.
+    StopRefusalChanged { service: Path, task: TaskId, refusal: Option<crate::model::Refusal> },
     /// An instance was withdrawn from discovery, and will be killed.
     InstanceWithdrawn { service: Path, instance: Uuid, stopping: Stopping },
     /// An instance is replaced on another agent to restore the spread.
@@ -338,6 +340,7 @@ impl Event {
             | Self::InstanceReady { service, .. }
             | Self::InstanceContactChanged { service, .. }
             | Self::UpdateFailureChanged { service, .. }
+            | Self::StopRefusalChanged { service, .. }
             | Self::InstanceWithdrawn { service, .. }
             | Self::MoveStarted { service, .. }
             | Self::MoveEnded { service, .. }

@@ -137,6 +137,7 @@ fn new_service(id: &Path, current: Arc<Version>, deployment: Uuid) -> Service {
         has_newer_data: false,
         trial: None,
         scaling: Scaling::default(),
+        refusals: OrdMap::new(),
     }
 }
 

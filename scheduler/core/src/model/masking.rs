@@ -24,6 +24,7 @@ impl Spec {
         let is_compose = self.is_compose() || self.template.fits_compose();
         let origin = self.origin.or(is_compose.then_some(Origin::Compose));
         let mut masked = Self { definition: Bytes::new(), origin, ..self.clone() };
+        mask(masked.lifecycle.members.iter_mut().flat_map(|members| &mut members.may_stop));
         let Template { containers, pod, network, volumes: _, routes: _ } =
             Arc::make_mut(&mut masked.template);
         containers.iter_mut().for_each(mask_container);

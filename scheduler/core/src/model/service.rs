@@ -67,6 +67,9 @@ pub struct Service {
     pub trial: Option<Arc<super::trial::Trial>>,
     #[serde(default, skip_serializing_if = "crate::template::is_default")]
     pub scaling: Scaling,
+    /// The members that are due to stop, and whose command `may_stop` has not allowed that.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub refusals: OrdMap<TaskId, super::refusal::Refusal>,
 }
 
 /// A version whose deployment failed.
@@ -410,6 +413,11 @@ impl Service {
         self.replicas().any(|(_, replica)| replica.has_data)
     }
 
+    /// Returns why an instance has refused to stop.
+    pub fn refusal_of(&self, instance: &Instance) -> Option<&super::refusal::Refusal> {
+        self.refusals.get(&instance.tasks.first()?.id)
+    }
+
     /// Returns the rollout if the deployment is working on this service now.
     pub fn active_rollout(&self) -> Option<&Rollout> {
         self.rollout.as_ref().filter(|rollout| rollout.phase == Phase::Active)
@@ -456,6 +464,12 @@ impl Instance {
     pub fn passes_data_to(&self, version: &Version) -> bool {
         self.may_have_data()
             && self.replica.is_some_and(|it| it.renewed_at != Some(version.restarted_at))
+    }
+
+    /// Returns its number among the instances of its service, from 1. An instance without one has 1.
+    pub fn slot(&self) -> u32 {
+        let of_replica = || self.replica.map(|replica| replica.number);
+        self.index.map(|index| index + 1).or_else(of_replica).unwrap_or(1)
     }
 
     /// Returns whether it was withdrawn for this cause.

@@ -24,6 +24,8 @@ pub enum Wait {
     Replacements { service: Path, count: usize, reason: Option<waits::Wait> },
     /// This many instances of a service have yet to stop.
     Instances { service: Path, count: usize },
+    /// An instance of a service waits for its member set.
+    Turn { service: Path, turn: waits::Turn },
     /// A removed service or job has not ended, for this reason if its tasks are not merely stopping.
     Removal { workload: Workload, reason: Option<waits::Wait> },
     /// This many tasks of a job are running.
@@ -61,6 +63,7 @@ impl Wait {
                 reason.as_ref().map_or(Code::STOPPING, waits::Wait::code)
             }
             Self::Instances { .. } | Self::Tasks(_) => Code::STOPPING,
+            Self::Turn { .. } => Code::MEMBER_SET,
             Self::Job { .. } => Code::RUNNING_JOB,
             Self::Acknowledgement { .. } => Code::ACKNOWLEDGEMENT,
             Self::Agent(_) => Code::AGENT_DISCONNECTED,
@@ -82,6 +85,7 @@ impl Wait {
     pub fn workload(&self) -> Option<Workload> {
         match self {
             Self::Recovery { service, .. }
+            | Self::Turn { service, .. }
             | Self::Replacements { service, .. }
             | Self::Instances { service, .. } => Some(Workload::Service(service.clone())),
             Self::Removal { workload, .. } => Some(workload.clone()),
@@ -113,6 +117,9 @@ impl fmt::Display for Wait {
                 suffix(reason.as_ref()),
                 if matches!(reason, Some(waits::Wait::Placement(..))) { REMEDY } else { "" }
             ),
+            Self::Turn { service, turn } => {
+                write!(f, "{service}: {}", waits::Wait::Turn(turn.clone()))
+            }
             Self::Instances { service, count } => {
                 write!(f, "{service}: waits for {count} instance(s) to stop")
             }

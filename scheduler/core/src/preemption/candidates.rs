@@ -147,6 +147,7 @@ impl<'a> Candidates<'a> {
                 if instance.stopping.is_some()
                     || instance.reservation.is_some()
                     || service.current.scale == Scale::PerAgent
+                    || crate::members::belongs(self.state, service)
                 {
                     return None;
                 }

@@ -42,6 +42,7 @@ mod status;
 mod stop;
 mod surplus;
 mod survey;
+mod turns;
 mod versions;
 mod volumes;
 
@@ -81,6 +82,7 @@ pub(crate) use stateful::{is_discarded, is_given_up, is_unfenced, keep_writers, 
 pub use status::{Forecast, Status, forecast, status};
 pub(crate) use stop::{evacuation, withdrawal};
 pub use survey::{Condition, condition, is_in_contact};
+pub(crate) use turns::{leaves_set, turn_of};
 pub(crate) use versions::current_failure;
 pub(crate) use versions::launched_version;
 pub use volumes::complete;

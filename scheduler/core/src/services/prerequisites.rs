@@ -3,6 +3,7 @@
 use super::exits::exits_of;
 use super::monitor::window_ms;
 use super::survey::{Condition, condition};
+use crate::members::peers;
 use crate::model::{Path, Phase, Scale, Service, State};
 use crate::template::Milestone;
 
@@ -22,6 +23,9 @@ pub(crate) fn awaited(
 ) -> Option<Path> {
     let is_unmet = |(id, milestone): &(Path, Milestone)| {
         let Some(other) = state.service(id) else { return false };
+        if is_missed(state, cluster, service, other) {
+            return false;
+        }
         let has_started = || *milestone == Milestone::Started && has_started(state, cluster, other);
         match (service.rollout, other.rollout) {
             (Some(own), Some(it)) if own.phase == Phase::Queued => {
@@ -41,6 +45,24 @@ pub(crate) fn awaited(
     // A service that stops goes before its prerequisites.
     let starts = !service.is_removed && !service.current.runs_nothing();
     service.prerequisites().filter(|_| starts).find(is_unmet).map(|(id, _)| id)
+}
+
+/// Returns whether a service is a broken member of the set of `other`, which cannot stop for its own update without it.
+fn is_missed(
+    state: &State,
+    cluster: &statemachine::State,
+    service: &Service,
+    other: &Service,
+) -> bool {
+    let serves = |own: &Service| {
+        own.instances.values().any(|instance| {
+            instance.is_ready() && condition(state, cluster, instance) == Condition::Running
+        })
+    };
+    !service.is_new()
+        && !serves(service)
+        && serves(other)
+        && peers(state, service).any(|peer| peer.id == other.id)
 }
 
 /// Returns whether a service must have no instance yet. Its target has never met its prerequisites.

@@ -20,7 +20,7 @@ use crate::placement::{
     Demand, Explanation, Obstacle, Rejected, Shortage, Site, Spread, fits_when_empty, simulate,
 };
 use crate::preemption::{explain_wait, is_withheld, select};
-use crate::waits::{Outlook, Remedy, Wait};
+use crate::waits::{Outlook, Remedy, Turn, Wait};
 
 /// The maximum number of instances per service for which evictions are predicted.
 const FORECAST_EVICTIONS_MAX: usize = 100;
@@ -39,6 +39,8 @@ pub struct Status {
     /// The number of instances that delay a drain or maintenance window until they are replaced.
     pub evacuating: usize,
     pub hold: Option<Hold>,
+    /// The first planned stop that waits for its member set.
+    pub turn: Option<Turn>,
     /// The instances that wait for an agent.
     pub demand: Option<Demand>,
     /// The latest update, if it failed and no deployment runs.
@@ -99,6 +101,7 @@ pub fn status(state: &State, view: View<'_>, service: &Service) -> Status {
         waiting: plan.waiting,
         evacuating: plan.evacuating,
         hold: plan.preparers.first().map(|(_, agent)| Hold::Preparation(*agent)).or(plan.hold),
+        turn: plan.turns.into_values().flatten().next(),
         demand: plan.launch.map(|(_, demand)| demand),
     }
 }
@@ -135,7 +138,8 @@ impl Status {
         {
             return Some(Wait::HealthCheck(probe.clone()));
         }
-        self.hold.map(|hold| of_hold(hold, view)).or_else(|| self.absence(view)).or_else(|| {
+        let held = self.hold.map(|hold| of_hold(hold, view)).or_else(|| self.absence(view));
+        held.or_else(|| self.turn.clone().map(Wait::Turn)).or_else(|| {
             let cause = self.failed_update.as_ref()?.cause.clone();
             Some(Wait::FailedUpdate { cause, is_rolled_back: !self.is_failed })
         })
@@ -163,6 +167,7 @@ fn of_hold(hold: Hold, view: View<'_>) -> Wait {
         Hold::Data(hold) => Wait::Volume(hold.describe(view).into()),
         Hold::Preparation(agent) => Wait::Preparation(agent.map(|id| hostname(view, id))),
         Hold::Promotion => Wait::Promotion,
+        Hold::StartOrder => Wait::StartOrder,
         Hold::Ceiling(ceiling) => Wait::Ceiling(ceiling),
     }
 }

@@ -55,6 +55,9 @@ pub struct PublishedPort {
     /// Publishes it only on 127.0.0.1, of every host.
     #[serde(default, skip_serializing_if = "is_default")]
     pub loopback: bool,
+    /// Forwards it only to the instance with this number, from 1.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub slot: Option<u32>,
 }
 
 /// A transport protocol.

@@ -66,7 +66,8 @@ pub struct Container {
     /// Delay the stop signal, by at most the grace period.
     #[serde(skip_serializing_if = "is_default")]
     pub pre_stop: Vec<Hook>,
-    /// Replaces `{{.Node.Hostname}}` in its variables and its parameter `hostname` with the agent's host name.
+    /// Replaces `{{.Node.Hostname}}` in its variables and its parameter `hostname` with the agent's host name, and
+    /// `{{.Task.Slot}}` with the instance's number, from 1.
     #[serde(skip_serializing_if = "is_default")]
     pub expands_hostname: bool,
     /// Prints the digest of its image, if that has one, and runs no command. Requires a job with the runtime `docker`.

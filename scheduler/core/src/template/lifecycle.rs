@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::autoscale::Autoscale;
 use super::failover::Failover;
+use super::members::Members;
 use super::units::{Seconds, is_default};
 
 /// The start order and the restart policy of a service.
@@ -53,6 +54,9 @@ pub struct Lifecycle {
     /// Restores its volumes on another host when their own is lost. Adding or removing it replaces the instances.
     #[serde(skip_serializing_if = "is_default")]
     pub failover: Option<Failover>,
+    /// Names or changes the member set of its instances. By default, sets are recognized by their volumes.
+    #[serde(skip_serializing_if = "is_default")]
+    pub members: Option<Box<Members>>,
 }
 
 /// A command that runs in a container after its start, or before its stop signal.

@@ -14,6 +14,7 @@ mod entrances;
 mod equivalence;
 mod failover;
 mod lifecycle;
+mod members;
 mod network;
 mod placement;
 mod route;
@@ -31,10 +32,11 @@ pub use container::{
     Artifact, Command, Container, Image, Ipc, IpcMode, Limit, Limits, Linux, Resources, Runtime,
     Seccomp, Variable,
 };
-pub use container_model::{Flag, NODE_HOSTNAME, Parameter};
+pub use container_model::{Flag, NODE_HOSTNAME, Parameter, expand};
 pub use entrances::{Entrance, PROBED_PORTS_MAX};
 pub use failover::Failover;
 pub use lifecycle::{Hook, Lifecycle, Milestone, Pace, Prerequisite, Restart};
+pub use members::Members;
 pub use network::{NamedNetwork, Network, Port};
 pub use placement::{Placement, Rule};
 pub use route::{Route, RouteProtocol, Sticky};

@@ -122,8 +122,9 @@ impl Wire for PlainWire {
         *status.payload == *b"unchanged"
     }
 
-    fn kill_policy(&self, seconds: u32) -> Bytes {
-        seconds.to_string().into()
+    fn kill_policy(&self, seconds: Option<u32>, is_permanent: bool) -> Bytes {
+        let suffix = if is_permanent { "permanent" } else { "" };
+        (seconds.map_or_default(|it| it.to_string()) + suffix).into()
     }
 
     fn image_digest(&self, status: &Status) -> Option<Arc<str>> {

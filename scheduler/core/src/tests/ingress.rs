@@ -60,8 +60,13 @@ fn a_host_name_stays_with_the_namespace_that_routed_it_first() {
 #[test]
 fn a_port_stays_with_the_ingress_or_the_service_that_had_it_first() {
     let publish = |harness: &mut Harness, port, version| {
-        let published =
-            vec![PublishedPort { port, target: 80, protocol: Transport::Tcp, loopback: false }];
+        let published = vec![PublishedPort {
+            port,
+            target: 80,
+            protocol: Transport::Tcp,
+            loopback: false,
+            slot: None,
+        }];
         let network = Network::Cluster(ClusterNetwork { published, ..ClusterNetwork::default() });
         let template = Arc::new(Template {
             containers: vec![Container::default()],

@@ -19,6 +19,7 @@ mod jobs;
 mod lending;
 mod lifecycle;
 mod lost_transfers;
+mod members;
 mod mount_spellings;
 mod notices;
 mod operations;

@@ -64,7 +64,7 @@ impl Site {
                 (Inquiry::Route(own), Some(status)) => {
                     Observation::Response { route: own.route, status }
                 }
-                (Inquiry::Route(_), None) => continue,
+                (Inquiry::Route(_), None) | (Inquiry::MayStop { .. }, _) => continue,
             };
             self.harness.notify(agent, |framework| Notice::Observed {
                 framework,

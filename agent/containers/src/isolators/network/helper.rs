@@ -114,6 +114,10 @@ impl Handler for NameServer {
             (query.name(), self.state.lock().unwrap_or_else(PoisonError::into_inner));
         let (mut servers, is_confined) = match state.names.decide(client, &name) {
             Reply::Answer(addresses) => return self.answer(query, addresses),
+            Reply::Pointer(host) => {
+                let response = query.point_to(&self.full, TTL_SECONDS, &host);
+                return Action::Respond(response.with_recursion());
+            }
             Reply::Refuse => return Action::Respond(query.refuse()),
             Reply::Forward { servers, is_confined } => (servers, is_confined),
         };

@@ -143,6 +143,7 @@ impl World {
                 framework_id,
                 task_id,
                 kill_policy: None,
+                is_permanent: false,
             }));
         }
     }

@@ -138,6 +138,7 @@ fn published(text: &str) -> Result<PublishedPort, &'static str> {
         target: number(target)?,
         protocol,
         loopback: local.is_some(),
+        slot: None,
     })
 }
 

@@ -193,7 +193,9 @@ impl Cluster {
         assert!(matches!(kernel.mtu(), Some(1350 | 1340)));
         let place = (host.subnet, kernel.mtu().expect("an MTU"));
         let address = namespace
-            .run(|| veth::connect((&container.path(), "eth0"), place, None))
+            .run(|| {
+                veth::connect((&container.path(), "eth0"), place, place.0.hosts().skip(1).collect())
+            })
             .expect("an address");
         container.serve(name);
         self.nodes[node].containers.insert(address, path.into());

@@ -94,7 +94,8 @@ impl Drain {
             _ => None,
         });
         let mut actions = Vec::new();
-        for service in given_up {
+        // The plan of a member stops it, when its set allows that.
+        for service in given_up.filter(|service| !crate::members::belongs(state, service)) {
             let own = service.instances.values().filter(|instance| {
                 instance.agent == self.agent
                     && instance.stopping.is_none()
@@ -227,7 +228,7 @@ impl Driver for Drain {
             }
             DrainStage::Moving(number) => {
                 let own = state.platform.backups.active().filter(|(own, _)| *own == number);
-                own.map(transfer_wait).collect()
+                own.map(transfer_wait).chain(tasks::turn_waits(state, view, self.agent)).collect()
             }
             DrainStage::Draining => draining_waits(state, view, self.agent),
         }

@@ -4,8 +4,10 @@ use statemachine::AgentId;
 
 use crate::drain::{Departure, Treatment, departures};
 use crate::host::View;
-use crate::model::{State, Workload};
+use crate::members::may_belong;
+use crate::model::{Service, State, Workload};
 use crate::operations::wait::Wait;
+use crate::services::status;
 
 /// Lists what keeps an agent from being drained, whether an operation or `DRAIN_AGENT` has started its drain.
 pub fn draining_waits(state: &State, view: View<'_>, agent: AgentId) -> Vec<Wait> {
@@ -20,6 +22,7 @@ pub fn draining_waits(state: &State, view: View<'_>, agent: AgentId) -> Vec<Wait
         Workload::Service(service) => Wait::Instances { service, count },
     };
     let mut waits: Vec<Wait> = departures(state, view, agent.id).into_iter().map(wait).collect();
+    waits.extend(turn_waits(state, view, agent.id));
     let foreign = agent.tasks.iter().filter(|key| Some(key.framework) != state.framework);
     let (ended, active): (Vec<_>, Vec<_>) = foreign
         .filter_map(|key| view.cluster.tasks.get(key))
@@ -32,4 +35,15 @@ pub fn draining_waits(state: &State, view: View<'_>, agent: AgentId) -> Vec<Wait
     let host = agent.description.hostname.clone();
     waits.extend((!agent.connection.is_connected()).then_some(Wait::Agent(host)));
     waits
+}
+
+/// Lists the members on an agent that are due to stop, and wait for their sets.
+pub(super) fn turn_waits(state: &State, view: View<'_>, agent: AgentId) -> Vec<Wait> {
+    let members = state.services.values().filter(|service| {
+        may_belong(service) && service.instances.values().any(|instance| instance.agent == agent)
+    });
+    let wait = |service: &Service| {
+        Some(Wait::Turn { turn: status(state, view, service).turn?, service: service.id.clone() })
+    };
+    members.filter_map(|service| wait(service)).collect()
 }

@@ -127,8 +127,17 @@ impl Planner<'_> {
             }
             (missing, vacant) = (1, Some(BTreeSet::from([owner.agent])));
         }
-        let launches = stateful::launches(self.state, self.view, self.service, version, missing);
+        let mut launches =
+            stateful::launches(self.state, self.view, self.service, version, missing);
         self.hold_for(launches.hold);
+        if launches.fresh > 0
+            && version.spec.lifecycle.members.as_ref().is_some_and(|it| it.ordered)
+        {
+            let is_starting = |it: &Member<'_>| it.standing == Standing::Current && !it.is_serving;
+            launches.fresh =
+                usize::from(launches.pinned.is_empty() && self.count(is_starting) == 0);
+            self.plan.hold = self.plan.hold.or((launches.fresh == 0).then_some(Hold::StartOrder));
+        }
         let mut demand = self.demand(version, launches, vacant);
         if self.service.dormant.is_some() {
             let hold = send_home(

@@ -5,8 +5,10 @@
 mod launches;
 mod progress;
 mod scaling;
+mod turns;
 
 use std::cell::OnceCell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use statemachine::{AgentId, Time};
@@ -23,6 +25,7 @@ use super::surplus::sort_for_stopping;
 use super::survey::{
     Condition, Member, Standing, Timer, is_replaced_in_place, never_surges, rollback_pace, survey,
 };
+use super::turns::Roster;
 use super::versions::{current_failure, is_rescaled, launched_version, was_deployed};
 use crate::host::View;
 use crate::model::{Path, Scale, Service, State, StopCause, Uuid, Version};
@@ -30,6 +33,7 @@ use crate::placement::{Demand, Site, policy};
 use crate::reconciliation::doubtful_until;
 use crate::volumes::site;
 use crate::volumes::users::is_held;
+use crate::waits::Turn;
 
 /// The next steps for one service.
 #[derive(Debug, Default)]
@@ -40,6 +44,8 @@ pub(crate) struct Plan {
     pub(crate) withdraw: Vec<(Uuid, StopCause)>,
     /// Those of `withdraw` that keep running until an agent has prepared their replacement, with that agent if any suits.
     pub(crate) preparers: Vec<(Uuid, Option<AgentId>)>,
+    /// The members of a set that are due to stop, each with what it waits for.
+    pub(crate) turns: BTreeMap<Uuid, Option<Turn>>,
     /// The withdrawn instances whose delay has passed.
     pub(crate) kill: Vec<Uuid>,
     /// The instances to forget, killing any tasks that return.
@@ -82,6 +88,8 @@ pub enum Hold {
     Promotion,
     /// The service has the maximum number of instances that an update allows.
     Ceiling(usize),
+    /// A new member starts only while the others serve.
+    StartOrder,
     /// Starting or restarting an instance would endanger its data.
     Data(DataHold),
     /// An old instance keeps running until this agent has prepared its replacement. With `None`, no agent suits.
@@ -109,6 +117,7 @@ pub(crate) fn plan(state: &State, view: View<'_>, service: &Service, is_blocked:
         is_blocked,
         has_deferred: false,
         doubtful_until: OnceCell::new(),
+        roster: OnceCell::new(),
         timer,
         members,
         plan: Plan::default(),
@@ -144,6 +153,7 @@ struct Planner<'a> {
     /// Whether a withdrawal waits until the other instances are known to serve.
     has_deferred: bool,
     doubtful_until: OnceCell<Option<Time>>,
+    roster: OnceCell<Option<Roster>>,
     timer: Timer,
     members: Vec<Member<'a>>,
     plan: Plan,
@@ -190,6 +200,11 @@ impl<'a> Planner<'a> {
                 self.hold_for(Some(DataHold::Unkept(withdrawn.instance.agent)));
                 continue;
             }
+            if needs_others && self.awaits_turn(withdrawn) {
+                self.has_deferred |= cause == StopCause::Surplus;
+                continue;
+            }
+            self.take_turn(withdrawn, cause);
             let id = withdrawn.instance.id;
             self.plan.withdraw.push((id, cause));
             if let Ok(index) = self.members.binary_search_by_key(&id, |it| it.instance.id) {
@@ -228,6 +243,7 @@ impl<'a> Planner<'a> {
                     && is_held(self.state, self.service, it.instance)
             });
             self.withdraw(&held, StopCause::Requested);
+            self.note_pending_moves();
         }
     }
 
@@ -323,7 +339,7 @@ impl<'a> Planner<'a> {
                 continue;
             }
             let hold = stateful::resize_hold(self.view, self.service, self.target, member.instance);
-            if hold.is_some() {
+            if hold.is_some() || self.awaits_turn(&member) {
                 self.hold_for(hold);
                 continue;
             }
@@ -375,9 +391,12 @@ impl<'a> Planner<'a> {
             let may_stop = if self.target.scale == Scale::PerAgent {
                 !has_other_tasks(self.state, self.view.cluster, member.instance.agent)
             } else {
-                self.is_pinned() || capacity.can_spare(&member) || self.timer.reached(deadline)
+                self.is_pinned()
+                    || self.is_given_up(&member)
+                    || capacity.can_spare(&member)
+                    || self.timer.reached(deadline)
             };
-            if may_stop {
+            if may_stop && !self.awaits_turn(&member) {
                 capacity.remove(&member);
                 self.withdraw(&[member], StopCause::Evacuated);
             } else {

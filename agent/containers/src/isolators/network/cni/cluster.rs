@@ -15,9 +15,10 @@ pub(super) const PLUGIN: &str = "mesolith-cluster";
 
 /// Describes the network for one container.
 pub(super) fn network(container: &crate::container::Container) -> Network {
-    let workload = &container.message.workload;
+    let (workload, slot) = (&container.message.workload, container.message.slot);
     let servers = &container.settings.network.dns.nameservers;
-    let plugins = vec![json!({ "type": PLUGIN, "workload": workload, "nameServers": servers })];
+    let plugins =
+        vec![json!({ "type": PLUGIN, "workload": workload, "slot": slot, "nameServers": servers })];
     Network { name: NAME.to_owned(), version: "1.0.0".to_owned(), plugins }
 }
 
@@ -32,6 +33,7 @@ pub(super) fn add(
     let container = Container {
         namespace: namespace.to_owned(),
         workload: config["workload"].as_str().map(str::to_owned),
+        slot: config["slot"].as_u64().and_then(|slot| slot.try_into().ok()),
         name_servers: servers.unwrap_or_default(),
         ..Container::default()
     };
