@@ -33,6 +33,8 @@ class Cluster:
         # A cgroup root that only this cluster's agents and containers use.
         self.cgroups = os.path.basename(self.directory)
         os.environ["MESOLITH_CGROUPS_ROOT"] = self.cgroups
+        # Many test programs ignore SIGTERM, and each stop would take the default of ten seconds.
+        os.environ["MESOLITH_DOCKER_STOP_TIMEOUT"] = "3secs"
         self.masters, self.agents, self.started = {}, {}, []
         # Whether an agent was killed before it received its id.
         self.killed_unregistered = False

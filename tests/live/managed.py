@@ -164,6 +164,8 @@ class Hosts:
             self.directory.chmod(0o755)
             self.registry = self.directory / "registry"
             inherited = {k: v for k, v in os.environ.items() if not k.startswith(("MESOLITH_", "LIBPROCESS_", "SUDO_"))}
+            # Many test programs ignore SIGTERM, and each stop would take the default of ten seconds.
+            inherited["MESOLITH_DOCKER_STOP_TIMEOUT"] = "3secs"
             # With this environment, commands use the context that `init` has saved.
             self.environment = inherited | {"HOME": str(self.directory), "XDG_CONFIG_HOME": str(self.directory / "config")}
             ip(f"link set lo up; link add lan address 02:00:00:00:00:fe type bridge; address add {GATEWAY}/24 dev lan; link set lan up")

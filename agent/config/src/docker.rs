@@ -26,9 +26,11 @@ pub struct DockerFlags {
     #[arg(long, env = "MESOLITH_DOCKER_IGNORE_PARAMETERS", value_delimiter = ',')]
     pub docker_ignore_parameters: Vec<String>,
 
-    /// Grace period of a DOCKER task that has no kill policy
-    #[arg(long, env = "MESOLITH_DOCKER_STOP_TIMEOUT", default_value = "3secs", value_parser = duration_text::parse)]
-    pub docker_stop_timeout: Duration,
+    /// Grace period of a DOCKER task, or of a service or job with an image, that has no kill policy. Default: 10secs for
+    /// services and jobs, and 3secs for the tasks of frameworks
+    #[arg(long, env = "MESOLITH_DOCKER_STOP_TIMEOUT", value_parser = duration_text::parse)]
+    #[serde(serialize_with = "as_for_frameworks")]
+    pub docker_stop_timeout: Option<Duration>,
 
     /// Directory of local named volumes, in the layout of `/var/lib/docker/volumes`. A relative path is in the work
     /// directory
@@ -81,6 +83,12 @@ pub enum DockerUser {
 }
 
 listed_as!(DockerUser => |user| choice(user));
+
+/// Lists the stop timeout that applies to the tasks of frameworks, which read `/flags`.
+#[expect(clippy::ref_option, reason = "serde passes a reference to the field")]
+fn as_for_frameworks<S: Serializer>(timeout: &Option<Duration>, to: S) -> Result<S::Ok, S::Error> {
+    timeout.unwrap_or(Duration::from_secs(3)).serialize(to)
+}
 
 fn colon_separated<S: Serializer>(paths: &[PathBuf], to: S) -> Result<S::Ok, S::Error> {
     to.serialize_str(&paths.iter().map(|path| path.to_string_lossy()).collect::<Vec<_>>().join(":"))

@@ -48,6 +48,7 @@ pub(super) fn services(revision: Revision, written_at: u64) -> [Value; 3] {
     step["update"]["autoRollback"] = revision.rolls_back.into();
     let mut web = service(WEB, Release::Good, written_at);
     (web["instances"], web["lifecycle"]) = (REPLICAS.into(), json!({"waitsFor": after(STEP)}));
+    web["template"]["containers"][0]["mounts"][0]["readOnly"] = true.into();
     [writer, step, web]
 }
 

@@ -90,7 +90,7 @@ fn obstacle(
     } else if !template.volumes.is_empty() || lifecycle.homes.is_some() {
         "cannot be used by instances with data of their own; scale the service manually"
     } else if template.is_exclusive() {
-        "cannot be used with a volume that only one instance may write; mount it read-only, or share it among at least two"
+        "cannot be used with a volume that only one instance may write; mount it read-only, or mark the mount as `shared`"
     } else if template.network.joined().is_some() {
         "cannot be used by a service that joins another's network"
     } else {

@@ -98,7 +98,7 @@ pub fn check_writers(state: &State, request: &Request, command: &Command) -> Res
             let remedy = if is_one_off {
                 "name a command other than its own"
             } else {
-                "remove it, as `compose up --remove-orphans` does"
+                "remove it, as `compose up --remove-orphans` does, or mark the new mount as `shared`"
             };
             let cause =
                 format!("{} still writes to the volume '{}'; {remedy}", other.id, volume.name);

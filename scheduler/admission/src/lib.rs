@@ -10,6 +10,7 @@
 //! - `rules`, `confinement`: the conditions that a template must meet, and those in a namespace.
 //! - [`launchable`]: the values that no agent can launch.
 //! - [`autoscale`], [`failover`]: the settings that contradict each other, or the rest of a definition.
+//! - [`sharing`]: the instances that may write to a group volume at a time.
 //! - `reader`: turns definitions into the scheduler's, within the limits of one request.
 //! - `intent`, `membership`, `access`: what a request changes, and its authorization.
 //! - [`secrets`], [`images`]: the permissions for secrets, files and pushed images, and the references to them.
@@ -41,6 +42,7 @@ mod restate;
 mod rules;
 pub mod schema;
 pub mod secrets;
+pub mod sharing;
 
 pub use access::{
     authorize, authorize_adoption, authorize_any_change, authorize_destruction, is_foreign,

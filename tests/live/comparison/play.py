@@ -21,6 +21,20 @@ from comparison.probes import Containers, Probe, Server
 INPUT = bytes(range(256)) * 1000
 
 
+def with_shared_mounts(project: dict) -> dict:
+    """Writes the writable mounts in the long syntax, and marks those of a service with several instances as shared."""
+
+    def expand(mount: str, service: dict) -> str | dict:
+        if ":" not in mount or mount.endswith(":ro"):
+            return mount
+        source, target, *flags = mount.split(":")
+        kind, options = ("bind", {"create_host_path": True}) if source.startswith(".") else ("volume", {"nocopy": "nocopy" in flags})
+        return {"type": kind, "source": source, "target": target, kind: options, "x-mesolith": {"shared": service.get("scale", 1) > 1}}
+
+    services = {name: it | {"volumes": [expand(mount, it) for mount in it["volumes"]]} for name, it in project["services"].items()}
+    return project | {"services": services}
+
+
 @dataclass
 class Side:
     command: list[str]
@@ -70,7 +84,7 @@ class Player:
                 (self.directory / name).unlink(missing_ok=True)
             else:
                 (self.directory / name).write_text(content)
-        text = json.dumps(step.project, indent=2)
+        text = json.dumps(with_shared_mounts(step.project), indent=2)
         (self.directory / step.file).write_text(text.replace('"./', '"../') if "/" in step.file else text)
 
     def act(self, step: Step, number: int) -> Observation:

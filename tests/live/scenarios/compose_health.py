@@ -84,6 +84,8 @@ def check_scaling(project: Project) -> None:
     services = {"writer": {"volumes": ["data:/data"]} | check("true")}
     project.up(services)
     first = project.instances("writer")
+    assert "shared: true" in project.run("compose", "up", "-d", "--scale=writer=2", status=1).stderr
+    services["writer"]["volumes"] = [{"type": "volume", "source": "data", "target": "/data", "x-mesolith": {"shared": True}}]
     for count in (3, 1):
         project.up(services, f"--scale=writer={count}")
         assert len(instances := project.instances("writer")) == count and first <= instances

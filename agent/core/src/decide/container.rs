@@ -20,7 +20,7 @@ use task_launch::Form;
 
 use super::check::kill_cause;
 use super::client_container::end_of;
-use super::grace::DEFAULT_KILL_GRACE;
+use super::grace::{DEFAULT_KILL_GRACE, IMAGE_KILL_GRACE};
 use super::launch::ALLOWANCE_NOTE;
 use super::leave::LEAVING_GRACE_MAX;
 use super::live::{LiveContainer, Termination};
@@ -447,19 +447,21 @@ pub(super) fn kill_grace(task: &v1::TaskInfo, settings: &Settings) -> Duration {
     let policy = task.kill_policy.as_ref().and_then(|policy| policy.grace_period).map(duration);
     let docker =
         task.container.as_ref().filter(|it| it.r#type() == v1::container_info::Type::Docker);
-    let of_docker = docker.map(|container| {
+    let has_image = docker.is_some()
+        || task.container.iter().flat_map(|it| &it.mesos).any(|it| it.image.is_some());
+    // Only the built-in scheduler sends the typed form.
+    let is_own = has_image && Form::of(task) == Form::Typed;
+    let configured = settings.docker_stop_timeout.filter(|_| is_own || docker.is_some());
+    let of_docker = docker.and_then(|container| {
         let given = container.docker.iter().flat_map(|it| &it.parameters);
         let parameters: Vec<_> = given.map(|it| Parameter::new(&it.key, &it.value)).collect();
         let mut options = Options::default();
         // An invalid parameter fails the launch.
         options.apply(&parameters);
-        match options.process.stop_timeout.filter(|_| !settings.ignores_stop_timeout) {
-            // As in Docker, a negative number waits indefinitely.
-            Some(seconds) => {
-                u64::try_from(seconds).map_or(LONGEST, Duration::from_secs).min(LONGEST)
-            }
-            None => settings.docker_stop_timeout,
-        }
+        let seconds = options.process.stop_timeout.filter(|_| !settings.ignores_stop_timeout)?;
+        // As in Docker, a negative number waits indefinitely.
+        Some(u64::try_from(seconds).map_or(LONGEST, Duration::from_secs).min(LONGEST))
     });
-    policy.or(of_docker).unwrap_or(DEFAULT_KILL_GRACE)
+    let default = if is_own { IMAGE_KILL_GRACE } else { DEFAULT_KILL_GRACE };
+    policy.or(of_docker).or(configured).unwrap_or(default)
 }

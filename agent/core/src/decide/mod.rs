@@ -80,8 +80,8 @@ pub struct Settings {
     pub registration_timeout: Duration,
     pub reregistration_timeout: Duration,
     pub shutdown_grace: Duration,
-    /// Grace period of DOCKER tasks without a kill policy.
-    pub docker_stop_timeout: Duration,
+    /// Replaces the default grace period of DOCKER tasks, and of services and jobs with an image.
+    pub docker_stop_timeout: Option<Duration>,
     /// Whether `--docker-ignore-parameters` lists `stop-timeout`.
     pub ignores_stop_timeout: bool,
     /// Container of command tasks and custom executors that specify none.

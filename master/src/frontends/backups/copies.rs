@@ -104,7 +104,7 @@ fn describe(master: &Master, context: Context<'_>, path: &str) -> KeptCopies {
 
 pub(super) async fn list(call: &Call<'_>) -> Result<KeptCopies, ApiError> {
     call.term()?;
-    let path = canonical(call.query("path").as_deref())?;
+    let path = canonical(call, call.query("path").as_deref())?;
     call.read(move |master, context| describe(master, context, &path)).await
 }
 
@@ -124,7 +124,7 @@ pub(super) async fn reinstate(
     request: Reinstatement,
 ) -> Result<Started, ApiError> {
     call.term()?;
-    let (path, is_dry_run) = (canonical(request.path.as_deref())?, request.dry_run);
+    let (path, is_dry_run) = (canonical(call, request.path.as_deref())?, request.dry_run);
     if path.is_empty() == request.copies.is_empty() {
         return Err(ApiError::BadRequest("name either a service or group, or copies".into()));
     } else if !path.is_empty() {

@@ -54,24 +54,35 @@ pub(crate) async fn handle(call: &Call<'_>) -> Result<Response<Body>, ApiError> 
     }
 }
 
-/// Returns the canonical form of a path, which is empty for everything.
-fn canonical(path: Option<&str>) -> Result<String, ApiError> {
+/// Returns the canonical form of a path, which is empty for everything. It also accepts the reserved names of a Compose file.
+fn canonical(call: &Call<'_>, path: Option<&str>) -> Result<String, ApiError> {
     let parsed = path
         .map(str::parse::<Path>)
         .transpose()
         .map_err(|error| ApiError::BadRequest(error.to_string()))?;
-    Ok(parsed.map_or_default(|it| it.as_str().trim_end_matches('/').to_owned()))
+    let machines = call.master.committed.machines();
+    let exists = |id: &Path| {
+        let state = &machines.scheduler;
+        state.service(id).is_some()
+            || state.services_in(id).next().is_some()
+            || state.retained.values().any(|record| record.service == *id)
+    };
+    let resolved = parsed.map(|given| {
+        let respelled = compose::Names::respell(given.as_str()).parse::<Path>().ok();
+        respelled.filter(|id| *id != given && exists(id) && !exists(&given)).unwrap_or(given)
+    });
+    Ok(resolved.map_or_default(|it| it.as_str().trim_end_matches('/').to_owned()))
 }
 
 fn authorized(call: &Call<'_>, selection: &Selection) -> Result<String, ApiError> {
     call.term()?;
-    let path = canonical(selection.path.as_deref())?;
+    let path = canonical(call, selection.path.as_deref())?;
     check_change_path(&call.permissions(), &path).map(|()| path).map_err(ApiError::Forbidden)
 }
 
 async fn show(call: &Call<'_>) -> Result<Overview, ApiError> {
     leader::readable(call.master, &call.parts.uri).await?;
-    let path = canonical(call.query("path").as_deref())?;
+    let path = canonical(call, call.query("path").as_deref())?;
     let mut overview =
         call.read(move |master, context| overview::describe(master, context, &path)).await?;
     if call.query("stored").is_some_and(|it| it != "false") {

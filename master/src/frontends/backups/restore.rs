@@ -30,7 +30,7 @@ pub(super) async fn handle(call: &Call<'_>, selection: Selection) -> Result<Star
         return Err(ApiError::BadRequest("a restore needs the path of a service or group".into()));
     }
     let (is_dry_run, from) = (selection.dry_run, path.clone());
-    let into = selection.into.as_deref().map(|it| canonical(Some(it))).transpose()?;
+    let into = selection.into.as_deref().map(|it| canonical(call, Some(it))).transpose()?;
     if let Some(into) = &into {
         check_change_path(&call.permissions(), into).map_err(ApiError::Forbidden)?;
         if path.is_empty() || into.is_empty() || *into == path {

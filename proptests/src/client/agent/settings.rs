@@ -28,7 +28,7 @@ pub(super) fn settings(number: u8, generation: Generation, subnet: u8) -> Settin
         limited: Vec::new(),
         // Every fourth host has the policy of a Mesos agent, which prepares nothing.
         policy: if number % 4 == 3 { Policy::default() } else { Policy::denying([]) },
-        docker_stop_timeout: Duration::ZERO,
+        docker_stop_timeout: Some(Duration::ZERO),
         ignores_stop_timeout: false,
         default_container: None,
         tokens: None,

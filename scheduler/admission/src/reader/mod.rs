@@ -148,6 +148,11 @@ impl<'a> Reader<'a> {
                 error(&format!("template/containers({index})/mounts({mount})"), &cause);
             }
         }
+        if template.group_volumes().any(|volume| volume.shared)
+            && let Err(cause) = require_level(self.context, "a shared volume")
+        {
+            error("template", &cause);
+        }
         // A stored template is exempt, because clients send it again to scale or suspend its workload.
         let (state, is_service) = (self.context.state, name.starts_with('/'));
         let stored = if is_service {

@@ -63,6 +63,8 @@ impl Reader<'_> {
         let errors = self.report.errors.len();
         let id = self.id(&given.id, &Path::root(), &(source.locate)("id"))?;
         self.complete_ports(&id, &mut given.template, &source);
+        let deployed = self.context.state.service(&id).map(AsRef::as_ref);
+        crate::sharing::complete(self.context, &mut given, deployed);
         self.admit(id.as_str(), &given.template, &source, "id");
         if given.template.containers.iter().any(|it| it.default_arguments.is_some()) {
             let field = (source.locate)("template/containers(0)/defaultArguments");

@@ -216,6 +216,7 @@ fn check(context: Context<'_>, request: &Request, command: &Command) -> Result<V
     data::check_writers(context.state, request, command)?;
     if let Command::Services(services::Command::Change(change)) = command {
         scheduler_admission::autoscale::check_manual_count(context.state, change)?;
+        scheduler_admission::sharing::check(context, change)?;
     }
     data::check_new_volumes(context, command)?;
     Ok(events)

@@ -84,6 +84,8 @@ fn isolate(
         Network::Named(networks) if networks.iter().all(|it| it.name == "none") => {}
         _ => return Err("it is not on the cluster network".into()),
     }
+    // The original may have had its writers before its mounts had to say so.
+    let has_several = service.instances.is_some_and(|count| count > 1);
     for container in &mut service.template.containers {
         // The original's backups have this data.
         container.labels.insert(scheduler_core::volumes::units::LABEL.into(), "off".into());
@@ -93,7 +95,10 @@ fn isolate(
                 MountSource::Group(volume) if volume.kind == Some(VolumeKind::HostPath) => {
                     return Err("its backups have a host path, which the copy would share with the original".into());
                 }
-                MountSource::Group(volume) => to.clone_into(&mut volume.group),
+                MountSource::Group(volume) => {
+                    to.clone_into(&mut volume.group);
+                    volume.shared |= has_several && !mount.read_only;
+                }
                 MountSource::Host(path) if path.starts_with('/') && !mount.read_only => {
                     return Err(format!("it would write to the host's {path}, like the original"));
                 }

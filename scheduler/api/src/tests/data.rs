@@ -119,3 +119,57 @@ fn a_group_volume_does_not_start_empty_beside_its_data() {
     client.apply("POST services/shop/old/wipe", json!({}));
     client.apply("PUT services", writers(&["old"]));
 }
+
+/// Defines `/shop/db` with a number of instances, and with one setting of its volume.
+fn scaled(instances: u32, setting: Option<&str>) -> Value {
+    let mut template = template("serve", false);
+    if let Some(setting) = setting {
+        template["containers"][0]["mounts"][0]["source"]["group"][setting] = true.into();
+    }
+    json!({"services": [{"id": "/shop/db", "instances": instances, "template": template}]})
+}
+
+#[test]
+fn a_second_instance_writes_only_to_a_shared_mount() {
+    let mut client = Client::new(Api::Workloads);
+    // Neither a first deployment, nor a running service, nor a suspended one gets a second writer.
+    for deployed in [1, 0, 1] {
+        for line in ["PUT services", "PUT services?dryRun=true", "PUT releases/shop?force=true"] {
+            let (status, body) = client.send(line, scaled(2, None));
+            let mount = "/services(0)/template/containers(0)/mounts(0)";
+            assert_eq!((status, error_paths(&body)), (422, vec![mount]), "{line}: {body}");
+            assert!(body.to_string().contains("`shared: true`"), "{body}");
+        }
+        client.apply("PUT services", scaled(deployed, None));
+        assert_eq!(client.send("POST services/shop/db/scale", json!({"instances": 2})).0, 422);
+    }
+    let tasks = |client: &Client| {
+        let instances = client.harness.instances("shop/db");
+        instances.iter().map(|instance| instance.id).collect::<Vec<_>>()
+    };
+    let first = tasks(&client)[0];
+    client.apply("PUT services", scaled(1, Some("shared")));
+    client.apply("POST services/shop/db/scale", json!({"instances": 3}));
+    assert!(client.harness.serving("shop/db") == 3 && tasks(&client).contains(&first));
+}
+
+#[test]
+fn the_update_of_an_only_writer_never_overlaps() {
+    let mut client = Client::new(Api::Workloads);
+    client.apply("PUT services", scaled(1, None));
+    let update = json!({"id": "/shop/db", "template": template("other", false), "update": {"maximumSurge": 1}});
+    assert_eq!(client.send("PUT services", json!({"services": [update]})).0, 200);
+    run_with_one_writer(&mut client);
+    assert_eq!(client.harness.serving("shop/db"), 1);
+}
+
+#[test]
+fn a_volume_that_has_several_writers_keeps_them() {
+    let mut client = Client::new(Api::Workloads);
+    client.apply("PUT services", scaled(2, Some("shared")));
+    for instances in [2, 3, 0, 2, 1] {
+        client.apply("PUT services", scaled(instances, None));
+        assert_eq!(client.harness.serving("shop/db"), instances as usize);
+    }
+    assert_eq!(client.send("PUT services", scaled(2, None)).0, 422);
+}

@@ -13,7 +13,7 @@ pub use self::bundle::{Bundle, Input};
 use self::documents::{Loader, Scope};
 use self::files::parent;
 use crate::limits::Limits;
-use crate::model::{Canonicalizer, PROJECT, SERVICE, complete, merge, render};
+use crate::model::{Canonicalizer, PROJECT, RELATIVE, SERVICE, complete, merge, render};
 use crate::node::{Diagnostic, Node, Place, Result};
 use crate::syntax::dotenv::Variables;
 use crate::syntax::growth::Growth;
@@ -141,7 +141,7 @@ impl Project {
         let (name, is_named) = project_name(&mut loader, options, files, &scope)?;
         scope.variables.insert("COMPOSE_PROJECT_NAME".into(), name.clone());
         let mut model = loader.project(files, &scope)?;
-        add_items(&mut model, options, &mut loader)?;
+        add_items(&mut model, options, &scope.directory, &mut loader)?;
         complete(&mut model, PROJECT)?;
         *model.entry("name") = model.place.text(&name);
         normalize::normalize(&mut model, &scope.variables, &mut loader.growth)?;
@@ -195,7 +195,12 @@ impl Project {
 }
 
 /// Merges [`Options::additions`] like an override file in the current directory, without interpolation.
-fn add_items(model: &mut Node, options: &Options, loader: &mut Loader<'_>) -> Result<()> {
+fn add_items(
+    model: &mut Node,
+    options: &Options,
+    directory: &str,
+    loader: &mut Loader<'_>,
+) -> Result<()> {
     let Loader { warnings, growth, .. } = loader;
     let (place, home) =
         (Place::of_file("the command line"), options.environment.get("HOME").map(String::as_str));
@@ -204,6 +209,24 @@ fn add_items(model: &mut Node, options: &Options, loader: &mut Loader<'_>) -> Re
     for (key, item) in &options.additions {
         let mut addition = place.map([(*key, place.list([place.text(item)]))]);
         canonicalizer.apply(&mut addition, SERVICE)?;
+        if let Some(mounts) = addition.get_mut("volumes")
+            && let [mount] = mounts.items()
+            && mount.str_of("type") == "bind"
+            && !mount.is_set("read_only")
+        {
+            let (mut mount, source) = (mount.clone(), mount.str_of("source").to_owned());
+            let is_local = mount.get(RELATIVE).is_some()
+                || directory != "/" && Path::new(&source).starts_with(directory);
+            // Nothing returns to the client, so a write must fail instead of being lost.
+            let effect = if is_local {
+                *mount.entry("read_only") = place.plain(true);
+                "is mounted read-only, because no write would reach this host; to get a file, write it to stdout"
+            } else {
+                "is a path of the agent that runs the command, and its files stay there"
+            };
+            canonicalizer.warnings.push(place.report(format!("{source} {effect}")));
+            *mounts = place.list([mount]);
+        }
         for name in &options.services {
             if let Some(service) = model.entry("services").get_mut(name) {
                 let later = Node { place: service.place.clone(), ..addition.clone() };

@@ -155,7 +155,7 @@ fn update<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>, startup: f64) {
     if let Some((it, false)) = order.filter(|_| draft.has_data) {
         context.warn(
             it,
-            "ignored: the only instance with a volume stops before its successor starts; run two",
+            "ignored: the only instance with a volume stops before its successor starts, unless its mount is `shared`",
         );
     }
     let stops_first = draft.has_data || order.map_or(must_stop, |(_, it)| it);

@@ -21,7 +21,7 @@ use crate::node::Node;
 const FILE_NAME: &str = "file";
 
 pub(super) fn local<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>, mount: &'a Node) {
-    let own = context.extension(mount, &["seed", "size", "upload", "volume"]);
+    let own = context.extension(mount, &["seed", "shared", "size", "upload", "volume"]);
     context.flag(own, "upload");
     context.flag(own, "seed");
     let is_name = |it: &str| {

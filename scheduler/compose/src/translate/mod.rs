@@ -149,6 +149,11 @@ fn add_one_off(model: &mut Node, run: &OneOff) {
 
 fn workload<'a>(context: &mut Context<'a>, name: &'a str, node: &'a Node) -> Workload {
     let mut draft = Draft::new(name, node, context.kind(name));
+    let reserved = [name, &context.project.name].into_iter().find(|it| names::is_reserved(it));
+    if let Some(reserved) = reserved.filter(|_| draft.kind.is_service()) {
+        let id = context.names.service(name);
+        context.notes.push(node.error(format!("its id is {id}, because '{reserved}' is reserved")));
+    }
     for part in PARTS {
         part(context, &mut draft);
     }

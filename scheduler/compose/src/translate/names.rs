@@ -25,12 +25,17 @@ pub struct Names {
     segments: Vec<String>,
 }
 
+/// Returns whether a name gets a suffix on the cluster.
+pub(super) fn is_reserved(name: &str) -> bool {
+    RESERVED.contains(&name)
+}
+
 /// Turns a name of a Compose file into a segment of an id.
 pub(super) fn label(name: &str) -> String {
     let label = name.to_ascii_lowercase().replace(|it: char| !it.is_ascii_alphanumeric(), "-");
     match label.trim_matches('-') {
         "" => "service".into(),
-        reserved if RESERVED.contains(&reserved) => format!("{reserved}-service"),
+        reserved if is_reserved(reserved) => format!("{reserved}-service"),
         other => other.into(),
     }
 }
@@ -44,6 +49,13 @@ impl Names {
             namespace.into_iter().chain([&*project]).map(label).collect();
         segments.dedup();
         Self { segments }
+    }
+
+    /// Returns the id that a path of Compose's names has on the cluster, where some of them are reserved.
+    pub fn respell(path: &str) -> String {
+        let segments =
+            path.split('/').map(|it| if is_reserved(it) { label(it) } else { it.into() });
+        segments.collect::<Vec<_>>().join("/")
     }
 
     /// Returns an id such as `/shop`.

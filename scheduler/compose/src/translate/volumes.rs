@@ -27,6 +27,11 @@ pub(super) fn is_global(service: &Node) -> bool {
     service.get("deploy").is_some_and(|it| it.str_of("mode") == "global")
 }
 
+/// Returns whether a mount lets several instances write at a time.
+fn is_shared(context: &mut Context<'_>, mount: &Node) -> bool {
+    context.flag(mount.get(EXTENSION), "shared") == Some(true)
+}
+
 /// Translates the mount of a named volume.
 pub(super) fn named<'a>(
     context: &mut Context<'a>,
@@ -206,7 +211,17 @@ fn docker_volume<'a>(
             Mount { path, source, read_only: true, mode: None, owner: None },
         );
     }
-    let shared = is_memory || draft.kind != Kind::Service || draft.is_global() || has_others;
+    let is_scaled_writer = draft.instances() > 1 && !mount.is_set("read_only");
+    let was_shared = matches!(
+        context.deployed_at(draft.name, mount.str_of("target")),
+        Some(MountSource::External(deployed)) if deployed.shared
+    );
+    // The masters reject several instances on a volume that is not shared.
+    let shared = is_shared(context, mount)
+        || is_memory
+        || draft.kind != Kind::Service
+        || draft.is_global()
+        || if is_scaled_writer { was_shared } else { has_others };
     draft.is_exclusive |= !mount.is_set("read_only");
     let external = ExternalVolume { name, driver: driver.into(), options, size: None, shared };
     draft.show(mount, MountSource::External(external));
@@ -250,12 +265,14 @@ pub(super) fn group_volume(
     }
     let size = context
         .setting(own, ("size", "a size such as 10g"), |it| units::bytes(it).filter(|it| *it > 0));
-    // Two instances of a database must never have the same files open.
-    let exclusive =
-        draft.kind == Kind::Service && draft.instances() <= 1 && !mount.is_set("read_only");
+    let writes = draft.kind.is_service() && !mount.is_set("read_only");
+    let shared = is_shared(context, mount) && writes;
+    // The masters reject further instances, unless the mount is shared or already has several.
+    let exclusive = writes && !shared && draft.kind == Kind::Service && draft.instances() <= 1;
     draft.has_data |= exclusive;
     let size = size.map_or(VOLUME_MEGABYTES, |it| megabytes(it as f64)) as u64;
-    draft.show(mount, MountSource::Group(Box::new(GroupVolume { size, exclusive, ..volume })));
+    let volume = GroupVolume { size, exclusive, shared, ..volume };
+    draft.show(mount, MountSource::Group(Box::new(volume)));
 }
 
 /// Applies `subpath` to a translated mount, and warns if the mount no longer has its deployed volume.

@@ -217,9 +217,11 @@ fn only_the_single_writer_of_a_volume_stops_first() {
         ("volumes: ['data:/a']\ndeploy: {update_config: {order: start-first}}", true),
         ("volumes: ['data:/a:ro']", false),
         ("volumes: ['data:/a']\nscale: 3", false),
+        ("volumes: [{type: volume, source: data, target: /a, x-mesolith: {shared: true}}]", false),
     ] {
         let own = definition(keys);
         assert_eq!(volume(&own)["exclusive"] == true, is_exclusive, "{keys}");
+        assert_eq!(volume(&own)["shared"] == true, keys.contains("shared"), "{keys}");
         assert_eq!(own["update"]["maximumSurge"] == 0.0, is_exclusive, "{keys}");
     }
     let pinned = definition("volumes: ['pinned:/a']");
@@ -228,6 +230,46 @@ fn only_the_single_writer_of_a_volume_stops_first() {
         definition("volumes: ['pinned:/a', '/srv:/b']")["placement"]["constraints"],
         json!([{"field": "hostname", "operator": "IS", "value": "one"}])
     );
+}
+
+#[test]
+fn instances_share_the_volume_of_a_driver_only_if_its_mount_says_so() {
+    for (keys, is_shared) in
+        [("", false), (", read_only: true", true), (", x-mesolith: {shared: true}", true)]
+    {
+        let mount = format!("{{type: volume, source: nfs, target: /a{keys}}}");
+        let text = format!(
+            "services: {{a: {{image: a, scale: 2, volumes: [{mount}]}}}}\nvolumes: {{nfs: {{driver: nfs}}}}"
+        );
+        let application = translate(&text, &Target::default()).expect(&text);
+        assert_eq!(application.workloads[0].template().is_exclusive(), !is_shared, "{keys}");
+    }
+}
+
+#[test]
+fn a_local_path_of_the_command_line_is_read_only() {
+    let files = [("compose.yaml", "services: {web: {image: a}}"), ("out/old", "a")];
+    let (_root, mut options) = project(&files);
+    let absolute = format!("{}/out:/b", options.current_directory);
+    options.services = vec!["web".into()];
+    options.additions =
+        ["./out:/a", &absolute, "/srv/out:/c"].map(|it| ("volumes", it.into())).into();
+    let loaded = Project::load(&options).expect("it loads");
+    let mounts = &loaded.model.to_json()["services"]["web"]["volumes"];
+    let is_read_only = |index: usize| mounts[index]["read_only"].to_string().contains("true");
+    assert_eq!([0, 1, 2].map(is_read_only), [true, true, false], "{mounts}");
+    assert!(loaded.warnings.iter().any(|it| it.message.contains("is mounted read-only")));
+}
+
+#[test]
+fn a_reserved_name_is_announced_and_can_be_resolved() {
+    let application =
+        translate("services: {tasks: {image: a}}", &Target::default()).expect("valid");
+    assert!(application.notes[0].message.contains("/tasks-service"), "{:?}", application.notes);
+    let names = Names::new(Some("team"), "tasks");
+    assert_eq!(Names::respell("/team/tasks"), names.group());
+    assert_eq!(Names::respell("/team/tasks/versions"), names.service("versions"));
+    assert_eq!(Names::respell("/team/shop/tasks-2"), "/team/shop/tasks-2");
 }
 
 #[test]

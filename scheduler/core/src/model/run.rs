@@ -17,6 +17,8 @@ use crate::template::is_default;
 
 /// The grace period that agents give a task without a kill policy.
 const KILL_GRACE_MS: u64 = 3000;
+/// The same for a task with an image.
+const IMAGE_KILL_GRACE_MS: u64 = 10_000;
 
 /// The optional settings of a job's runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -113,8 +115,11 @@ impl JobSpec {
 
     /// Returns how long a task has its resources at most: its time limit, and the grace period of the kill.
     pub fn duration_ms(&self) -> Option<u64> {
-        let grace = self.task.template.containers.first().and_then(|it| it.kill_grace_period);
-        Some(self.time_limit_ms?.saturating_add(grace.map_or(KILL_GRACE_MS, |it| it.ms)))
+        let container = self.task.template.containers.first();
+        let has_image = container.is_some_and(|it| it.image.is_some());
+        let default = if has_image { IMAGE_KILL_GRACE_MS } else { KILL_GRACE_MS };
+        let grace = container.and_then(|it| it.kill_grace_period);
+        Some(self.time_limit_ms?.saturating_add(grace.map_or(default, |it| it.ms)))
     }
 
     /// Returns the maximum number of runs that execute at a time.

@@ -440,7 +440,7 @@ fn check_definition(
             return Err(invalid(
                 id,
                 "instances",
-                "must be at most 1 with an external volume that is not shared, or an exclusive group volume",
+                "must be at most 1, because its volume has one writer; if the program allows several, mark the mount as `shared`",
             ));
         }
         Scale::PerAgent if needs.is_stateful() || spec.template.has_group_volumes() => {

@@ -17,7 +17,7 @@ impl Template {
             for container in &mut reduced.containers {
                 for mount in &mut container.mounts {
                     if let MountSource::Group(volume) = &mut mount.source {
-                        (volume.exclusive, volume.kind) = (false, None);
+                        (volume.exclusive, volume.shared, volume.kind) = (false, false, None);
                     }
                 }
                 for check in container.health_checks.iter_mut().filter(|_| own || others) {

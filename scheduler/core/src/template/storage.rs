@@ -127,6 +127,9 @@ pub struct GroupVolume {
     /// Whether the service has at most one instance, which stops before its successor starts.
     #[serde(default, skip_serializing_if = "is_default")]
     pub exclusive: bool,
+    /// Whether several instances of the service may write to it at a time. Without it, the only instance is `exclusive`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub shared: bool,
     /// Whether the volume starts with `seed`, instead of the image's files at its path.
     #[serde(default, skip_serializing_if = "is_default")]
     pub no_copy: bool,

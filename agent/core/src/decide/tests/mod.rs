@@ -6,6 +6,7 @@ mod invariants;
 mod master;
 mod retries;
 mod scenarios;
+mod stop_timeouts;
 mod world;
 
 use std::path::PathBuf;
@@ -202,7 +203,7 @@ pub(super) fn settings() -> Settings {
         speaks_tls: false,
         registration_timeout: second,
         reregistration_timeout: second,
-        docker_stop_timeout: Duration::from_secs(3),
+        docker_stop_timeout: None,
         ignores_stop_timeout: false,
         default_container: None,
         shutdown_grace: second,

@@ -37,7 +37,7 @@ pub(super) struct Run {
     #[arg(long, value_name = "FILE")]
     env_from_file: Vec<String>,
 
-    /// Further mount, as in `volumes`; repeatable
+    /// Further mount, as in `volumes`, but a local path is read-only; repeatable
     #[arg(long, short, value_name = "[SOURCE:]TARGET[:ro]")]
     volume: Vec<String>,
 
@@ -133,9 +133,12 @@ impl Run {
         let additions = self.additions();
         // A further mount must not change how the dependencies mount the same source.
         if !additions.is_empty() {
-            let project = Project::load(&Options { additions, ..flags.options(&selected)? })?;
+            let extended = Project::load(&Options { additions, ..flags.options(&selected)? })?;
+            for warning in extended.warnings.iter().filter(|it| !project.warnings.contains(it)) {
+                say(&format!("warning: {warning}"));
+            }
             let target = Target { skips_dependencies: true, ..target };
-            stacks.push(Stack::prepare(leader, &project, target, policy.repeated()).await?);
+            stacks.push(Stack::prepare(leader, &extended, target, policy.repeated()).await?);
         }
         let is_atomic = leader.call(routes::VOLUMES).await?.has_level_8;
         for stack in &mut stacks {
@@ -205,15 +208,8 @@ impl Run {
         })
     }
 
-    /// Returns the items that the flags add to the service's lists, and warns of writable paths.
+    /// Returns the items that the flags add to the service's lists.
     fn additions(&self) -> Vec<(&'static str, String)> {
-        for (source, rest) in self.volume.iter().filter_map(|it| it.split_once(':')) {
-            if source.starts_with(['.', '/', '~']) && !rest.split([':', ',']).any(|it| it == "ro") {
-                say(&format!(
-                    "warning: what the command writes to {source} stays on the cluster; to get a file, write it to stdout"
-                ));
-            }
-        }
         let lists = [
             ("volumes", &self.volume),
             ("env_file", &self.env_from_file),
