@@ -8,6 +8,7 @@ mod classic;
 mod confinement;
 pub(crate) mod connections;
 mod containers;
+mod copies;
 mod executor;
 mod files;
 mod flat;
@@ -171,7 +172,8 @@ async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply 
         let cause = "This endpoint is not available on the executor socket";
         return reply::text(StatusCode::FORBIDDEN, cause);
     }
-    let writing = ["/api/v1", "/logging/toggle", "/volumes/import", "/port-forward"];
+    let writing =
+        ["/api/v1", "/logging/toggle", "/volumes/import", "/volumes/keep", "/port-forward"];
     let realm = match () {
         () if is("/api/v1/executor") => Realm::Executor,
         () if writing.into_iter().any(is) => Realm::ReadWrite,
@@ -201,6 +203,9 @@ async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply 
         () if is("/files/download") => return files::download(api, &caller, &query).await,
         () if is("/volumes/export") => {
             return volumes::export(api, &caller, &query).unwrap_or_else(|error| *error);
+        }
+        () if is("/volumes/copy") || is("/volumes/keep") => {
+            return copies::handle(api, &caller, (request.method(), &path), &query).await;
         }
         () if is("/port-forward") => return containers::forward_port(api, &caller, request).await,
         () if is("/volumes/import") => volumes::import(api, &caller, request).await,

@@ -25,8 +25,10 @@ pub(super) const PREFIXES: &[&str] = &[
     "/system/stats.json",
     "/usage",
     "/version",
+    "/volumes/copy",
     "/volumes/export",
     "/volumes/import",
+    "/volumes/keep",
     "/volumes/lease",
     "/volumes/source",
 ];

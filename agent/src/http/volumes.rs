@@ -36,10 +36,10 @@ use super::access::Caller;
 use super::reply::{self, Reply};
 use super::request::{Query, pending_body};
 use crate::runtime::event_loop::SharedData;
-use crate::volumes::source;
 use crate::volumes::users::is_used;
+use crate::volumes::{Host, overwritten, source};
 
-const CHUNK_BYTES: usize = 64 << 10;
+pub(super) const CHUNK_BYTES: usize = 64 << 10;
 /// The maximum pause of a client that sends or receives an archive.
 const PAUSE_MAX: Duration = Duration::from_secs(300);
 /// How long the rest of a rejected archive is read, so that its sender receives the response.
@@ -192,10 +192,7 @@ pub(super) fn export(api: &Api, caller: &Caller, query: &Query) -> Result<Reply,
             });
         if let Err(error) = exported {
             tracing::warn!(volume = ?transfer.volume, %error, "cannot export persistent volume");
-            // The client must not receive the end marker that the builder writes when it is dropped.
-            if let Some(sender) = archive.get_mut().get_mut().0.take() {
-                let _ = Handle::current().block_on(timeout(PAUSE_MAX, sender.send(Err(error))));
-            }
+            archive.get_mut().get_mut().fail(error);
         }
         // The client's next request may follow the end of the response at once.
         drop(transfer);
@@ -204,7 +201,9 @@ pub(super) fn export(api: &Api, caller: &Caller, query: &Query) -> Result<Reply,
     Ok(reply::stream("application/x-tar", body))
 }
 
-/// Replaces a volume's files. An archive chooses their owners and modes, so the caller must be allowed to run as root.
+/// Replaces a volume's files, and responds with the id of the copy that keeps the former ones, if there were any.
+///
+/// An archive chooses their owners and modes, so the caller must be allowed to run as root.
 pub(super) async fn import(api: &Api, caller: &Caller, request: Request<Incoming>) -> Reply {
     if request.method() != Method::POST {
         return reply::only_post(request.method());
@@ -217,22 +216,27 @@ pub(super) async fn import(api: &Api, caller: &Caller, request: Request<Incoming
         Transfer::start(api, &query)
     });
     let (work_dir, data) = (api.config.work_dir.clone(), api.data.clone());
-    let directories = api.volumes.as_ref().map(|it| it.directories.clone());
+    let host = api.volumes.clone();
     // The body is fed by the connection's task, which therefore must not block.
     let imported = spawn_blocking(move || {
         let imported = transfer.and_then(|it| {
-            extract((&work_dir, &data), &it, &query, &mut reader)?;
-            if let Some(directories) = directories {
-                directories.set_lacks_data(&it.volume, false).map_err(|error| failed(&error))?;
+            let copy = extract((&work_dir, &data, host.as_deref()), &it, &query, &mut reader)?;
+            if let Some(host) = host {
+                host.directories
+                    .set_lacks_data(&it.volume, false)
+                    .map_err(|error| failed(&error))?;
             }
-            Ok(())
+            Ok(copy)
         });
         (imported, reader)
     });
     let Ok((imported, mut reader)) = imported.await else {
         return reply::plain(StatusCode::INTERNAL_SERVER_ERROR);
     };
-    let Err(rejection) = imported else { return reply::empty() };
+    let rejection = match imported {
+        Ok(copy) => return copy.map_or_else(reply::empty, |id| reply::text(StatusCode::OK, id)),
+        Err(rejection) => rejection,
+    };
     tokio::spawn(timeout(
         LINGER,
         async move { while let Some(Ok(_)) = reader.body.frame().await {} },
@@ -241,11 +245,11 @@ pub(super) async fn import(api: &Api, caller: &Caller, request: Request<Incoming
 }
 
 fn extract(
-    (work_dir, data): (&Path, &SharedData),
+    (work_dir, data, host): (&Path, &SharedData, Option<&Host>),
     transfer: &Transfer,
     query: &Query,
     archive: impl Read,
-) -> Result<(), Box<Reply>> {
+) -> Result<Option<String>, Box<Reply>> {
     let directory = transfer.open(work_dir)?;
     let path = proc_fd_path(&directory);
     if transfer.is_used(&data.read().state) {
@@ -266,23 +270,39 @@ fn extract(
         let text = format!("The volume is unchanged: {}", error_chain(&error));
         Box::new(reply::bad_request(text))
     })?;
-    {
+    let mut replace = |take: &dyn Fn() -> io::Result<()>| {
         // No task is launched while the state is locked.
         let data = data.read();
-        let was_filled =
-            is_empty && !volume_archive::is_empty(&path).map_err(|error| failed(&error))?;
+        let was_filled = is_empty && !volume_archive::is_empty(&path)?;
         if was_filled || transfer.is_used(&data.state) {
-            return Err(reject(StatusCode::CONFLICT, IN_USE));
+            return Err(io::Error::new(io::ErrorKind::ResourceBusy, IN_USE));
         }
-        staged.replace().map_err(|error| failed(&error))?;
-    }
+        take().and_then(|()| staged.replace())
+    };
+    let replaced = match host.filter(|_| !is_empty) {
+        Some(host) => overwritten::keep_all(host, (&transfer.volume, &path), replace).map(Some),
+        None => replace(&|| Ok(())).map(|()| None),
+    };
+    let copy = replaced.map_err(|error| match error.kind() {
+        io::ErrorKind::ResourceBusy => reject(StatusCode::CONFLICT, &error.to_string()),
+        _ => failed(&error),
+    })?;
     staged.finish().map_err(|error| failed(&error))?;
     tracing::info!(volume = ?transfer.volume, "imported persistent volume");
-    Ok(())
+    Ok(copy)
 }
 
 /// Writes a response body from a blocking thread.
-struct BodyWriter(Option<mpsc::Sender<io::Result<Frame<Bytes>>>>);
+pub(super) struct BodyWriter(pub(super) Option<mpsc::Sender<io::Result<Frame<Bytes>>>>);
+
+impl BodyWriter {
+    /// Aborts the response. The client must not receive the end marker that an archive's builder writes when it is dropped.
+    pub(super) fn fail(&mut self, error: io::Error) {
+        if let Some(sender) = self.0.take() {
+            let _ = Handle::current().block_on(timeout(PAUSE_MAX, sender.send(Err(error))));
+        }
+    }
+}
 
 impl Write for BodyWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {

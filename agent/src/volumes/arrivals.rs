@@ -6,6 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use agent_containers::storage::kept_copies::{MERGES, REPLACED};
 use agent_containers::storage::volume_directories::{
     ARRIVAL_ROLES, ARRIVALS, GENERATION_XATTR, INCOMPLETE, check_mounted,
 };
@@ -14,11 +15,12 @@ use agent_sys::file::optional;
 use backup::orders;
 use backup::program::Watch;
 use backup::restic::{Repository, Snapshot};
+use task_preparation::kept::Place;
 use task_tools::attributes::{self, Attributes};
 use tokio::sync::Semaphore;
 
 use super::host::{HOST_PATHS, Host, RECORDS, SHIFTED_FILES, SPARSE_FILES, component};
-use super::kept::{self, CONFLICTS, Departure, REPLACED};
+use super::kept::{self, CONFLICTS, Departure};
 use super::rsync::Pass;
 use super::work::Work;
 use super::{allocation, changes, rsync, shifts, users};
@@ -161,11 +163,12 @@ fn extract(
     })
 }
 
-/// Makes kept copies the data of an arrival.
+/// Makes kept copies the data of an arrival. A copy of another project's volume is duplicated, and stays.
 pub(super) fn reinstate(
     host: &Host,
     name: &str,
     volumes: &[(orders::Volume, String)],
+    work: &Work,
 ) -> io::Result<()> {
     let arrival = Arrival::open(host, name)?;
     if arrival.is_sealed() {
@@ -173,7 +176,16 @@ pub(super) fn reinstate(
     }
     for (volume, copy) in volumes {
         arrival.announce(volume)?;
-        kept::pin(host, (&arrival.0, &arrival.record(&volume.id)?), &volume.id, copy)?;
+        let ((kept, data), record) = (kept::open(host, copy)?, arrival.record(&volume.id)?);
+        let former = data.file_name().unwrap_or_default().to_string_lossy();
+        if Place::of(&former) == Place::of(&volume.id) {
+            kept::pin(host, (&arrival.0, &record), &volume.id, copy)?;
+            continue;
+        }
+        host.check_space(changes::bytes(&data)?)?;
+        work.say("duplicating the kept copy");
+        rsync::copy(&data, &arrival.volume(&volume.id)?, Pass::FINAL, &mut || work.check())?;
+        optional(fs::copy(kept.join(MERGES), record))?;
     }
     arrival.seal()
 }
@@ -253,7 +265,9 @@ pub(super) fn retire(
     })?;
     let mut others = volumes.iter().filter(|(it, _)| !it.disk.is_work_dirs());
     others.try_for_each(|(volume, directory)| {
-        copy_aside(host, (volume, directory), departure(&former, volume)?, work)
+        copy_aside(host, (volume, directory), departure(&former, volume)?, work)?;
+        // Its destruction must not keep a second copy.
+        host.directories.set_lacks_data(volume, true)
     })
 }
 

@@ -1,50 +1,31 @@
-//! The copies of volumes that a move or a restore has set aside.
-//!
-//! Each is a directory with a random id, which has the data in a subdirectory and the files [`ORIGIN`] and [`MERGES`].
+//! Lists, installs and deletes the [copies of volumes](kept_copies) that the agent has set aside.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, UNIX_EPOCH};
 
+use agent_containers::storage::kept_copies::{self, MERGES, ORIGIN, Origin, REPLACED};
 use agent_containers::storage::volume_directories::ARRIVALS;
 use agent_model::volume::Volume;
 use agent_sys::file::optional;
 use agent_sys::walk::walk;
 use backup::kept::{Report, Reported};
-use serde::{Deserialize, Serialize};
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::host::{Host, component};
 
-pub(super) const REPLACED: &str = ".replaced";
 /// The copies that may have writes which their volume lacks. Only an operator deletes them.
 pub(super) const CONFLICTS: &str = ".conflicts";
 /// The directory of an arrival that names, for each volume, the copy that it installs.
 const PINS: &str = "kept";
-const ORIGIN: &str = ".origin";
-/// The volume's record of uploaded files.
-const MERGES: &str = ".merges";
-/// How long replaced data is retained.
-const RETENTION: Duration = Duration::from_hours(168);
 
 /// Held while a copy is pinned or deleted.
 static PINNING: Mutex<()> = Mutex::new(());
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// What a copy was. One that was interrupted has no such record.
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-struct Origin {
-    id: String,
-    role: String,
-    arrival: Option<String>,
-    is_intact: bool,
 }
 
 /// A volume that is about to be set aside.
@@ -64,10 +45,9 @@ impl Departure {
         arrival: Option<&str>,
     ) -> io::Result<Self> {
         let origin = Origin {
-            id: volume.id.clone(),
-            role: volume.role.clone(),
             arrival: arrival.map(str::to_owned),
             is_intact: host.directories.check_data(volume).is_ok(),
+            ..Origin::of(volume)
         };
         let merges = optional(fs::read(host.directories.merge_record(volume)))?;
         Ok(Self { parent, origin, merges })
@@ -81,18 +61,12 @@ impl Departure {
 
     /// Creates the directory of the copy.
     pub(super) fn create(&self, host: &Host) -> io::Result<PathBuf> {
-        host.create(&format!("{}/{}", self.parent, uuid::Uuid::new_v4()))
+        kept_copies::create(&host.create(self.parent)?, &uuid::Uuid::new_v4().to_string())
     }
 
-    /// Writes the record of the copy. A full disk must not prevent a restore, so a failure only leaves the copy without one.
+    /// Writes the record of the copy.
     pub(super) fn record(&self, kept: &Path) {
-        let write = || {
-            self.merges.as_ref().map_or(Ok(()), |it| fs::write(kept.join(MERGES), it))?;
-            fs::write(kept.join(ORIGIN), serde_json::to_vec(&self.origin)?)
-        };
-        if let Err(error) = write() {
-            tracing::warn!(kept = %kept.display(), %error, "cannot describe a copy of a volume");
-        }
+        self.origin.write(kept, self.merges.as_deref());
     }
 }
 
@@ -107,6 +81,14 @@ fn find(host: &Host, id: &str) -> io::Result<Option<PathBuf>> {
     Ok([REPLACED, CONFLICTS].into_iter().map(|it| host.path(it).join(id)).find(|it| it.exists()))
 }
 
+/// Returns the directory of a copy, and that of its data.
+pub(super) fn open(host: &Host, id: &str) -> io::Result<(PathBuf, PathBuf)> {
+    let found = find(host, id)?.and_then(|kept| data_of(&kept).map(|data| (kept, data)));
+    found.ok_or_else(|| {
+        io::Error::new(io::ErrorKind::NotFound, format!("the copy {id} no longer exists"))
+    })
+}
+
 /// Makes an arrival install a copy for a volume. The data stays in place until then, so a cancellation loses nothing.
 pub(super) fn pin(
     host: &Host,
@@ -115,8 +97,7 @@ pub(super) fn pin(
     id: &str,
 ) -> io::Result<()> {
     let _pinning = lock(&PINNING);
-    let kept = find(host, id)?.filter(|it| data_of(it).is_some());
-    let kept = kept.ok_or_else(|| io::Error::other(format!("the copy {id} no longer exists")))?;
+    let (kept, _) = open(host, id)?;
     optional(fs::copy(kept.join(MERGES), record))?;
     fs::create_dir_all(arrival.join(PINS))?;
     fs::write(arrival.join(PINS).join(component(volume)?), id)
@@ -163,9 +144,7 @@ pub(super) fn delete(host: &Host, id: &str) -> io::Result<()> {
 /// Deletes the replaced data whose retention has ended.
 pub(super) fn expire(host: &Host) {
     for entry in fs::read_dir(host.path(REPLACED)).into_iter().flatten().flatten() {
-        let age =
-            entry.metadata().and_then(|it| it.modified()).ok().and_then(|it| it.elapsed().ok());
-        if age.is_some_and(|it| it > RETENTION) {
+        if kept_copies::has_expired(&entry.path()) {
             // The next pass tries again.
             let _ = delete(host, &entry.file_name().to_string_lossy());
         }
@@ -222,19 +201,20 @@ impl Inventory {
 
 fn describe(kept: &Path, expires: bool) -> Option<Reported> {
     let name = data_of(kept)?.file_name()?.to_string_lossy().into_owned();
-    let since_epoch = kept.metadata().ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok()?;
-    let origin: Option<Origin> =
-        fs::read(kept.join(ORIGIN)).ok().and_then(|it| serde_json::from_slice(&it).ok());
+    let (at, end) = kept_copies::period(kept)?;
+    let origin = Origin::read(kept);
     let role = origin.as_ref().map(|it| it.role.clone());
-    let Origin { id, arrival, is_intact, .. } =
+    let Origin { id, arrival, is_intact, is_destroyed, overwritten, .. } =
         origin.unwrap_or_else(|| Origin { id: name, ..Origin::default() });
     Some(Reported {
         volume: id,
         role,
         arrival,
         is_intact,
-        kept_ms: since_epoch.as_millis() as u64,
-        expires_ms: expires.then(|| (since_epoch + RETENTION).as_millis() as u64),
+        is_destroyed,
+        overwritten,
+        kept_ms: at.as_millis() as u64,
+        expires_ms: expires.then_some(end.as_millis() as u64),
         bytes: None,
     })
 }

@@ -9,6 +9,8 @@ mod fetch;
 mod host;
 mod kept;
 mod manifest;
+mod other_disks;
+pub(crate) mod overwritten;
 mod pause;
 mod rsync;
 mod shifts;
@@ -56,6 +58,7 @@ pub(crate) fn run(host: Arc<Host>, feed: Feed) -> impl Future<Output = ()> + use
         let _ = spawn_blocking(move || snapshot::clean_up(&cleaned)).await;
         let mut expiry = tokio::time::interval(EXPIRY_INTERVAL);
         let (mut inventory, mut reported) = (kept::Inventory::default(), Report::new());
+        let collector = other_disks::Collector::default();
         loop {
             let mut is_busy = jobs.values().any(|it| !it.thread.is_finished());
             if let Some(orders) = &orders {
@@ -79,7 +82,12 @@ pub(crate) fn run(host: Arc<Host>, feed: Feed) -> impl Future<Output = ()> + use
             tokio::select! {
                 Ok(()) = received.changed() => orders.clone_from(&received.borrow_and_update()),
                 () = tokio::time::sleep(REPORT_INTERVAL), if is_busy => {}
+                () = host.directories.new_copies().notified() => {
+                    collector.start(&host);
+                    feed.report(|all| &mut all.kept, &inventory.list(&host));
+                }
                 _ = expiry.tick() => {
+                    collector.start(&host);
                     kept::expire(&host);
                     feed.report(|all| &mut all.kept, &inventory.list(&host));
                 }
@@ -142,7 +150,7 @@ fn execute(host: &Host, order: &Order, work: &Arc<Work>) -> io::Result<Option<Sn
         Order::Restore { arrival, volumes, snapshot, repository } => {
             arrivals::restore(host, (arrival, volumes), (repository, snapshot), work)?;
         }
-        Order::Reinstate { arrival, volumes } => arrivals::reinstate(host, arrival, volumes)?,
+        Order::Reinstate { arrival, volumes } => arrivals::reinstate(host, arrival, volumes, work)?,
         Order::Discard { copy } => work.insist(|| kept::delete(host, copy))?,
         Order::Install { arrival, volumes } => {
             work.insist(|| arrivals::install(host, arrival, volumes, work))?;

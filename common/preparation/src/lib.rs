@@ -4,6 +4,7 @@
 //! the replacement to an agent, as a `LaunchGroup` whose index is the version. The agent *prepares* it: it validates
 //! the tasks, pulls their images, starts nothing, and responds with a [`Verdict`]. Both messages may be lost or repeated.
 
+pub mod kept;
 pub mod observation;
 mod policy;
 pub mod replica;

@@ -87,6 +87,11 @@ impl Policy {
         self.sets_owners()
     }
 
+    /// Returns whether the agent [keeps a copy](crate::kept) of the data that it destroys or overwrites, and can duplicate one.
+    pub fn keeps_copies(self) -> bool {
+        self.sets_owners()
+    }
+
     /// Returns whether the agent runs on the host of a master.
     pub fn is_beside_master(self) -> bool {
         self.reads_launch_message() && self.0 & (1 << BESIDE_MASTER) != 0

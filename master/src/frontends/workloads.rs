@@ -15,6 +15,7 @@ use crate::frontends::http::body::{self, ApiError, Body};
 use crate::frontends::http::{caller, change, leader, route};
 use crate::frontends::ui::proxy;
 use crate::quorum::leadership::LeaderStatus;
+use crate::service::backups::conflicts::all_kept;
 use crate::service::builtin::{self, Changed, PendingChange, Snapshot};
 use crate::service::image_retention::Obstacle;
 use crate::service::ingress::overview::failing_requests;
@@ -134,6 +135,7 @@ async fn serve(
     {
         return Ok(respond(error.into()));
     }
+    let names_copy = resolved.segments().first() == Some(&"copies");
     let upload = Upload::of(&resolved).filter(|_| resolved_api == Api::Workloads);
     let pending = if let Some(upload) = upload {
         match secrets::attachment((master, term), &permissions, (upload, &resolved), body).await {
@@ -150,9 +152,10 @@ async fn serve(
         };
         // The body no longer has the secrets of a release, of which the key would be a hash.
         let (key, attachment) = (change::workload_key(parts, &body), resolved.attachment);
+        let kept_copies = if names_copy { all_kept(master) } else { Vec::new() };
         PendingChange {
             api,
-            request: Request { attachment, ..request.clone() },
+            request: Request { attachment, kept_copies, ..request.clone() },
             body,
             key,
             permissions,

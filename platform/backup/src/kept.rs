@@ -1,4 +1,4 @@
-//! The copies of volumes that agents keep after a restore, a move or a conflict.
+//! The copies of volumes that agents keep of whatever data they destroy, overwrite or set aside.
 
 use std::collections::BTreeMap;
 
@@ -19,6 +19,10 @@ pub struct Reported {
     pub arrival: Option<String>,
     /// Whether it is known to have all data that the volume had.
     pub is_intact: bool,
+    /// Whether its volume was destroyed.
+    pub is_destroyed: bool,
+    /// The path in the volume whose files were overwritten in place. The copy has no others.
+    pub overwritten: Option<String>,
     pub kept_ms: u64,
     /// Without a time, it stays until it is deleted.
     pub expires_ms: Option<u64>,
@@ -43,9 +47,11 @@ pub struct KeptCopy {
     pub id: String,
     pub volume: String,
     pub host: String,
-    /// `replaced` by a restore on its host, `former` once another host has the volume, or a `conflict` with writes that the
-    /// volume may lack.
+    /// `destroyed` with its volume, `overwritten` in place, `replaced` by a restore on its host, `former` once another host has
+    /// the volume, or a `conflict` with writes that the volume may lack.
     pub kind: String,
+    /// The only file or directory of the volume that it has.
+    pub path: Option<String>,
     /// The number of the restore that has replaced it, while that is on record.
     pub transfer: Option<u64>,
     /// Whether it is known to have all data that the volume had.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use platform_state::Sealed;
+use scheduler_core::volumes::kept::Kept;
 use serde::Serialize;
 use serde_json::Value;
 use statemachine::Time;
@@ -29,6 +30,8 @@ pub struct Request {
     pub body: Value,
     /// Replaces a body that is not JSON.
     pub attachment: Option<Attachment>,
+    /// The copies of volumes that the agents report, if the route can name one. Only the leader knows them.
+    pub kept_copies: Vec<Kept>,
 }
 
 /// A raw body after the master has processed it. The plaintext of a secret never reaches an API.

@@ -81,8 +81,12 @@ def check_files(shop: Shop, files: str) -> None:
     assert sh(shop, DESCRIBE + "; cat /a/note") == files + "new\n"
     assert attributes(shop) == ATTRIBUTES and sh(shop, "stat -c %a /a/docs") == "755\n", attributes(shop)
     sh(shop, "echo changed >/a/docs/one; chown 0 /a/docs/one")
-    shop.compose("restore", "--path=db:/a/docs/one")
+    overwritten = re.search(r"as the copy (\w+)", shop.compose("restore", "--path=db:/a/docs/one"))[1]
     assert sh(shop, DESCRIBE) == files and attributes(shop) == ATTRIBUTES, attributes(shop)
+    assert "has only docs/one" in shop.run("backup", "restore-copy", overwritten, status=1)
+    shop.compose("restore", "--path=db:/a/docs/one", f"--snapshot={overwritten}")
+    assert sh(shop, "cat /a/docs/one; stat -c %u /a/docs/one") == "changed\n0\n"
+    shop.compose("restore", "--path=db:/a/docs/one")
     shop.run("backup", "extract", "/team/shop/data", "note", "old-note")
     shop.run("backup", "extract", "/team/shop/data", "/", "all")
     assert [(shop.directory / it).read_text() for it in ("old-note", "all/docs/link")] == ["old\n", "one\n"]
@@ -119,7 +123,7 @@ def check_undo(shop: Shop) -> None:
     shop.compose("restore", "--undo")
     assert sh(shop, "cat /a/note") == "new\n"
     assert "undone already" in shop.compose("restore", "--undo", status=1)
-    [copy] = [it for it in copies(shop) if it["volume"] == "/team/shop/data"]
+    [copy] = [it for it in copies(shop) if (it["volume"], it["kind"]) == ("/team/shop/data", "replaced")]
     shop.run("backup", "restore-copy", copy["id"][:8])
     assert sh(shop, "cat /a/note") == "newer\n"
 
@@ -147,6 +151,7 @@ def check_access(shop: Shop) -> None:
         token = json.loads(hosts.request("POST", "/api/auth/tokens", {"principal": principal})[1])["token"]
         assert ("shop" in hosts.request("GET", "/api/backups/copies", token=token)[1]) == (principal == "vic")
         for method, path, body in [("GET", "files?volume=/team/shop/data&file=note", None), ("DELETE", f"copies/{copy['id']}", None),
+                                   ("GET", f"files?volume={copy['id']}&file=note", None),
                                    ("POST", "reinstatements", {"copies": [copy["id"]]}), ("POST", "restores", {"snapshot": snapshot}),
                                    ("POST", "restores", {"volume": "/team/shop/data"})]:
             assert hosts.request(method, f"/api/backups/{path}", body, token=token)[0] == status, (principal, path)
@@ -157,8 +162,13 @@ def check_access(shop: Shop) -> None:
 
 def check_recreated(shop: Shop) -> None:
     shop.run("backup", "now", "team/shop")
-    shop.compose("down", "--volumes")
+    destroyed = re.search(r"/team/shop/data is kept for seven days as the copy (\w+)", shop.compose("down", "--volumes"))[1]
     up(shop)
+    shop.compose("restore", "--into=trial", f"--snapshot={destroyed}")
+    assert sh(shop, "cat /a/note; echo trial >/a/note", "trial") == "newer\n" and sh(shop, "test ! -e /a/note") == ""
+    shop.run("backup", "extract", destroyed, "note", "kept-note")
+    assert (shop.directory / "kept-note").read_text() == "newer\n"
+    shop.run("compose", "--namespace=team", "-p=trial", "down", "--purge")
     shop.run("backup", "now", "team/shop")
     earlier = re.search(r"`--at (\S+)` for the data before", shop.compose("restore", status=1))[1]
     shop.compose("restore", f"--at={earlier}")

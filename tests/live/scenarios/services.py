@@ -3,6 +3,7 @@
 import json
 import os
 import random
+import re
 import shutil
 from pathlib import Path
 from unittest import SkipTest, mock
@@ -147,5 +148,7 @@ def run_postgres(mesolith: str, rng: random.Random) -> None:
         user.run("service", "restart", "db")
         assert query("select sum(n) from rows") == "6"
         assert [it["id"] for it in user.serving("db")] == [first["id"]]
-        user.run("service", "remove", "db", "--destroy-volumes")
+        copy = re.search(r"as the copy (\w+)", user.run("service", "remove", "db", "--destroy-volumes").stderr)[1]
+        wait("the kept copy", lambda: copy in user.run("backup", "copies").stdout)
+        user.run("backup", "delete-copy", copy)
         wait("the volume's deletion", lambda: not list(user.directory.glob("agent-*/volumes/**/PG_VERSION")))

@@ -1,7 +1,9 @@
 """A volume is backed up as a tar archive, and restored into another service."""
 
 import io
+import json
 import random
+import re
 import subprocess
 import tarfile
 
@@ -17,6 +19,36 @@ def define(user: User, name: str) -> None:
 def stop(user: User, name: str) -> None:
     user.run("service", "scale", name, "0")
     wait("an idle volume", lambda: "idle" in user.run("service", "volumes", name).stdout)
+
+
+def copies(user: User) -> dict[str, dict]:
+    return {it["id"][:8]: it for it in json.loads(user.run("backup", "copies", "--json").stdout)}
+
+
+def copy_of(user: User, *words: str) -> str:
+    """Runs a command, and returns the kept copy that it names."""
+    [copy] = re.findall(r"as the copy (\w+)", user.run(*words).stderr)
+    wait("the kept copy", lambda: copy in copies(user))
+    return copy
+
+
+def origin_in(user: User, copy: str) -> str:
+    user.run("backup", "extract", copy, "origin", str(user.directory / copy))
+    return (user.directory / copy).read_text()
+
+
+def check_destruction(user: User) -> None:
+    """Without a repository, the data of a removed service can be read, brought back and deleted."""
+    copy = copy_of(user, "service", "remove", "second", "--destroy-volumes")
+    assert (copies(user)[copy]["volume"], copies(user)[copy]["kind"], origin_in(user, copy)) == ("/second/data#0", "destroyed", "first\n")
+    assert "has no absent" in user.run("backup", "extract", copy, "absent", "-", status=1).stderr
+    assert "deploy its service again" in user.run("backup", "restore-copy", copy, status=1).stderr
+    define(user, "second")
+    user.run("backup", "restore-copy", copy)
+    stop(user, "second")
+    assert origin_in(user, copy_of(user, "service", "wipe", "second", "0")) == "first\n"
+    user.run("backup", "delete-copy", *copies(user))
+    assert not list(user.directory.glob("**/volumes/.replaced/*"))
 
 
 def check_concurrent_write(user: User, mesolith: str) -> None:
@@ -61,7 +93,9 @@ def run(mesolith: str, rng: random.Random) -> None:
         assert subprocess.check_output(["tar", "-xOf", archive], text=True) == "second\n"
 
         archive.write_bytes(subprocess.check_output(["gzip"], input=complete))
-        user.run("service", "import-volume", "second", str(archive), "--replace")
+        overwritten = copy_of(user, "service", "import-volume", "second", str(archive), "--replace")
+        assert origin_in(user, overwritten) == "second\n"
         user.run("service", "scale", "second", "1")
         wait("the imported data", lambda: "first" in user.run("service", "logs", "second").stdout)
+        check_destruction(user)
         check_concurrent_write(user, mesolith)

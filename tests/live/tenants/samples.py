@@ -284,6 +284,7 @@ operator POST   /api/tasks/$framework/$task/agent $session
 operator POST   /api/tasks/$framework/$task/port-forward?port=80
 operator GET    /api/volumes/$agent?role=zebra&id=$volume
 operator GET    /api/volumes/$agent/export?role=zebra&id=$volume&live=true
+operator POST   /api/volumes/$agent/keep?role=zebra&id=$volume&file=absent
 operator POST   /api/volumes/$agent/import?role=zebra&id=$volume&replace=true
 member   GET    /api/openapi.json
 public   GET    /api/auth/methods
@@ -417,6 +418,8 @@ admin    GET    /files/read?path=/frameworks/$framework/executors/$task/runs/lat
 admin    GET    /files/download?path=/frameworks/$framework/executors/$task/runs/latest/stdout
 admin    GET    /volumes/export?role=zebra&id=$volume&live=true
 admin    POST   /volumes/import?role=zebra&id=$volume&replace=true
+admin    GET    /volumes/copy?id=00000000
+admin    POST   /volumes/keep?role=zebra&id=$volume&file=absent
 admin    POST   /volumes/lease
 admin    POST   /volumes/source?volume=0&step=begin
 admin    POST   /logs {"query": {"workloads": ["/"]}}

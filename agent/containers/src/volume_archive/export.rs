@@ -36,6 +36,15 @@ pub fn owners(volume: &Path) -> io::Result<BTreeSet<u32>> {
 pub fn export<W: Write>(
     volume: &Path,
     archive: &mut Builder<W>,
+    check: impl FnMut(&Metadata) -> io::Result<()>,
+) -> io::Result<()> {
+    export_entry((&File::open(volume)?, Path::new("")), archive, check)
+}
+
+/// Like [`export`], for any open file or directory, which gets a name in the archive. The empty name stands for the root.
+pub fn export_entry<W: Write>(
+    (top, name): (&File, &Path),
+    archive: &mut Builder<W>,
     mut check: impl FnMut(&Metadata) -> io::Result<()>,
 ) -> io::Result<()> {
     let mut linked: HashMap<(u64, u64), PathBuf> = HashMap::new();
@@ -74,9 +83,9 @@ pub fn export<W: Write>(
         Attributes::read(&proc_fd_path(file))?.append(&mut header, archive)?;
         archive.append_data(&mut header, path, content)
     };
-    let root = File::open(volume)?;
-    append(Path::new("./"), &root, &root.metadata()?)?;
-    walk(volume, Path::new(""), &mut append)
+    let metadata = top.metadata()?;
+    append(if name.as_os_str().is_empty() { Path::new("./") } else { name }, top, &metadata)?;
+    if metadata.is_dir() { walk(&proc_fd_path(top), name, &mut append) } else { Ok(()) }
 }
 
 /// Appends a link with its exact target, which `append_link` of the `tar` crate would normalize if it is short.

@@ -2,7 +2,7 @@
 
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, ErrorKind, Read};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, fchown};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 use agent_sys::disk_space;
@@ -91,6 +91,17 @@ impl Drop for StagedImport {
             tracing::warn!(%error, "cannot remove the files of an import");
         }
     }
+}
+
+/// Moves the files of a volume into an empty directory of the same filesystem, which also gets the volume's permissions.
+pub fn move_content(volume: &Path, target: &Path) -> io::Result<()> {
+    let metadata = volume.metadata()?;
+    if geteuid().is_root() {
+        fchown(File::open(target)?, Some(metadata.uid()), Some(metadata.gid()))?;
+    }
+    fs::set_permissions(target, metadata.permissions())?;
+    Attributes::read(volume)?.restore(target)?;
+    names(volume)?.iter().try_for_each(|name| fs::rename(volume.join(name), target.join(name)))
 }
 
 fn move_entries(from: &Path, to: &Path) -> io::Result<()> {

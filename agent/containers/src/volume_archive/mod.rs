@@ -5,6 +5,6 @@ mod import;
 #[cfg(test)]
 mod tests;
 
-pub use self::export::{export, owners};
-pub use self::import::StagedImport;
+pub use self::export::{export, export_entry, owners};
+pub use self::import::{StagedImport, move_content};
 pub use crate::storage::volume_content::is_empty;

@@ -50,12 +50,12 @@ impl AgentVolume {
         output.flush().await.context("cannot write the archive")
     }
 
-    /// Replaces the volume's files with those of a tar stream.
+    /// Replaces the volume's files with those of a tar stream. Returns the id of the copy that keeps the former ones.
     pub(crate) async fn import(
         &self,
         replaces: bool,
         input: impl AsyncRead + Send + 'static,
-    ) -> anyhow::Result<()> {
+    ) -> anyhow::Result<Option<String>> {
         let (route, server, path) = self.reach("import").await?;
         let path = format!("{path}&replace={replaces}");
         let (failed, mut failure) = mpsc::unbounded_channel();
@@ -71,7 +71,18 @@ impl AgentVolume {
         if let Ok(error) = failure.try_recv() {
             return Err(error).context("cannot read the archive");
         }
-        accepted(&route, response?).await.map(drop)
+        copy_id(&route, response?).await
+    }
+
+    /// Keeps a copy of a file or directory, and returns its id unless there is no such file. Only the agent reads `host_path`.
+    pub(crate) async fn keep(&self, file: &str, host_path: &str) -> anyhow::Result<Option<String>> {
+        let (route, server, path) = self.reach("keep").await?;
+        let [file, host_path] =
+            [file, host_path].map(|it| utf8_percent_encode(it, NON_ALPHANUMERIC).to_string());
+        let path = format!("{path}&file={file}&hostPath={host_path}");
+        let response =
+            wire::exchange(&server, (Method::POST, &path), &[], Full::<Bytes>::default());
+        copy_id(&route, response.await?).await
     }
 
     /// Returns the route, with the server and the path for `verb`.
@@ -87,13 +98,18 @@ impl AgentVolume {
     }
 }
 
+async fn copy_id(route: &AgentRoute, response: HttpResponse) -> anyhow::Result<Option<String>> {
+    let body = wire::body(&route.agent, accepted(route, response).await?).await?;
+    Ok(Some(String::from_utf8_lossy(&body).trim().to_owned()).filter(|id| !id.is_empty()))
+}
+
 async fn accepted(route: &AgentRoute, response: HttpResponse) -> anyhow::Result<HttpResponse> {
     let (agent, status) = (&route.agent, response.status());
     if status == StatusCode::OK {
         return Ok(response);
     }
     if status == StatusCode::PRECONDITION_FAILED {
-        bail!("the volume is not empty; pass --replace to delete its files");
+        bail!("the volume is not empty; pass --replace to replace its files");
     }
     let text = wire::body(agent, response).await?;
     bail!(

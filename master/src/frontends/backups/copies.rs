@@ -7,7 +7,7 @@ use platform_state::restores::Command;
 use scheduler_api::Context;
 use scheduler_api::permissions::{check_change_path, may_view_path};
 use scheduler_api::restores::earliest;
-use scheduler_core::volumes::kept::{Kept, plan_reinstatement, replaced_last};
+use scheduler_core::volumes::kept::{Cause, Kept, plan_reinstatement, replaced_last};
 use scheduler_core::volumes::units::{Unit, units};
 
 use super::canonical;
@@ -17,14 +17,12 @@ use crate::frontends::http::call::Call;
 use crate::service::backups::conflicts;
 use crate::service::master::Master;
 
-/// The minimum length of the start of an id.
-const ID_CHARS_MIN: usize = 8;
-
 /// A copy that the client may see.
-struct Visible {
-    kept: Kept,
-    owner: std::sync::Arc<str>,
-    shown: KeptCopy,
+#[derive(Clone)]
+pub(super) struct Visible {
+    pub(super) kept: Kept,
+    pub(super) owner: std::sync::Arc<str>,
+    pub(super) shown: KeptCopy,
 }
 
 fn visible(master: &Master, context: Context<'_>, all: &[Unit]) -> Vec<Visible> {
@@ -37,10 +35,12 @@ fn visible(master: &Master, context: Context<'_>, all: &[Unit]) -> Vec<Visible> 
             if !may_view_path(context.permissions, &owner) || kept.at < earliest(context, &owner) {
                 continue;
             }
-            let kind = match (copy.expires_ms, &kept.arrival) {
-                (None, _) => "conflict",
-                (Some(_), Some(_)) => "replaced",
-                (Some(_), None) => "former",
+            let kind = match (&kept.cause, copy.expires_ms, &kept.arrival) {
+                (Cause::Destruction, ..) => "destroyed",
+                (Cause::Overwrite(_), ..) => "overwritten",
+                (Cause::Transfer, None, _) => "conflict",
+                (Cause::Transfer, Some(_), Some(_)) => "replaced",
+                (Cause::Transfer, Some(_), None) => "former",
             };
             let mut transfers = state.platform.backups.transfers.iter();
             let transfer = transfers
@@ -51,6 +51,7 @@ fn visible(master: &Master, context: Context<'_>, all: &[Unit]) -> Vec<Visible> 
                 volume,
                 host: host.description.hostname.to_string(),
                 kind: kind.into(),
+                path: kept.part().map(str::to_owned),
                 is_intact: copy.is_intact,
                 is_deleting: state.platform.restores.discarded.contains(&(agent, kept.id.clone())),
                 kept_ms: copy.kept_ms,
@@ -70,9 +71,7 @@ fn find<'a>(
     copies: &'a [Visible],
     id: &str,
 ) -> Result<&'a Visible, ApiError> {
-    let mut meant = copies
-        .iter()
-        .filter(|it| *it.kept.id == *id || id.len() >= ID_CHARS_MIN && it.kept.id.starts_with(id));
+    let mut meant = copies.iter().filter(|it| it.kept.is_named(id));
     match (meant.next(), meant.next()) {
         (Some(only), None) => {
             check_change_path(context.permissions, &only.owner).map_err(ApiError::Forbidden)?;
@@ -85,6 +84,19 @@ fn find<'a>(
             "several copies start with {id}; `mesolith backup copies --json` has their whole ids"
         ))),
     }
+}
+
+/// Finds the copy with an id, if the client may see one. Reading it needs the same permission as changing it.
+pub(super) fn named(
+    master: &Master,
+    context: Context<'_>,
+    id: &str,
+) -> Result<Option<Visible>, ApiError> {
+    let copies = visible(master, context, &units(context.state, context.view.cluster));
+    if copies.iter().all(|it| !it.kept.is_named(id)) {
+        return Ok(None);
+    }
+    find(context, &copies, id).map(|it| Some(it.clone()))
 }
 
 /// Describes the copies under `path`, or all for the empty path.

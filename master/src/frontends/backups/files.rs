@@ -15,7 +15,7 @@ use scheduler_render::timestamp;
 use statemachine::Time;
 use tokio::sync::Semaphore;
 
-use super::restore;
+use super::{kept_files, restore};
 use crate::frontends::http::body::{ApiError, Body};
 use crate::frontends::http::call::Call;
 use crate::frontends::http::{archive, audit};
@@ -95,6 +95,9 @@ pub(super) async fn handle(call: &Call<'_>) -> Result<Response<Body>, ApiError> 
     let (inner, is_content) = split(&file)?;
     let parents = call.query("parents").map_or(Ok(0), |it| it.parse::<usize>());
     let parents = parents.map_err(|_| ApiError::BadRequest("'parents' must be a number".into()))?;
+    if let Some(copy) = kept_files::find(call).await? {
+        return kept_files::respond(call, copy, (&inner, is_content)).await;
+    }
     let selection = selection(call)?;
     let detail = format!("backup of {}: {file}", selection.volume.as_deref().unwrap_or_default());
     let saved = call.read(move |_: &Master, context| choose(context, &selection)).await??;

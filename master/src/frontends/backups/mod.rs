@@ -3,6 +3,7 @@
 mod access;
 mod copies;
 mod files;
+mod kept_files;
 mod restore;
 
 use std::sync::Arc;

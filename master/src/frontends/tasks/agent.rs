@@ -83,7 +83,7 @@ impl<'a> Link<'a> {
     }
 
     /// Sends a request, and repeats it with credentials if the agent demands them.
-    pub(super) async fn send(
+    pub(crate) async fn send(
         &self,
         request: impl Fn() -> Builder,
         body: Bytes,

@@ -67,7 +67,7 @@ impl<'a> Relay<'a> {
     }
 
     /// Returns the agent's response to the client.
-    pub(super) fn respond(self, upstream: Response<Incoming>) -> Response<Body> {
+    pub(crate) fn respond(self, upstream: Response<Incoming>) -> Response<Body> {
         let named = upstream.headers().get(CONTENT_TYPE);
         let media_type = MEDIA_TYPES.into_iter().find(|it| named.is_some_and(|named| named == it));
         let headers = [protocol::files::FILE, "message-content-type"];

@@ -7,6 +7,7 @@ use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use http::{Method, Request, Response};
 use platform_state::audit::Access;
+use scheduler_core::template::VolumeKind;
 use scheduler_core::volumes;
 
 use super::agent::{Link, pair};
@@ -71,6 +72,21 @@ pub(super) async fn handle(
             let request = Request::post(format!("/volumes/import?{query}"))
                 .header(CONTENT_TYPE, "application/x-tar");
             link.stream(request, relay.upload(Bytes::new(), upload)).await?
+        }
+        // Only a task's mount shows that its namespace may still read a host path.
+        (&Method::POST, ["keep"], _) if volume.state != volumes::VolumeState::InUse => {
+            return Err(ApiError::Conflict("No task uses the volume".into()));
+        }
+        (&Method::POST, ["keep"], _) => {
+            let path =
+                volume.origin.as_deref().filter(|_| volume.kind == Some(VolumeKind::HostPath));
+            let (file, path) =
+                (pair("file", &parameter("file")), pair("hostPath", path.unwrap_or_default()));
+            link.send(
+                || Request::post(format!("/volumes/keep?{query}&{file}&{path}")),
+                Bytes::new(),
+            )
+            .await?
         }
         _ => return Err(ApiError::NotFound),
     };

@@ -3,7 +3,7 @@
 use backup::kept::Reported;
 use controllers::conditions::Findings;
 use platform_state::conditions::Code;
-use scheduler_core::volumes::kept::Kept;
+use scheduler_core::volumes::kept::{Cause, Kept};
 use scheduler_core::{State, View};
 use statemachine::{AgentId, Time};
 
@@ -18,8 +18,22 @@ pub(crate) fn kept(agent: AgentId, id: &str, copy: &Reported) -> Kept {
         role: copy.role.as_deref().map(Into::into),
         arrival: copy.arrival.as_deref().map(Into::into),
         is_intact: copy.is_intact,
+        cause: match &copy.overwritten {
+            Some(path) => Cause::Overwrite(path.as_str().into()),
+            None if copy.is_destroyed => Cause::Destruction,
+            None => Cause::Transfer,
+        },
         at: Time(copy.kept_ms),
     }
+}
+
+/// Lists the copies that the connected agents report.
+pub(crate) fn all_kept(master: &Master) -> Vec<Kept> {
+    let mut all = Vec::new();
+    for (agent, report) in master.feed.reports(|reports| &reports.kept) {
+        all.extend(report.iter().map(|(id, copy)| kept(agent, id, copy)));
+    }
+    all
 }
 
 /// Adds a problem for each conflict that no failover or restore has announced.

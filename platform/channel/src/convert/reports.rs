@@ -62,7 +62,9 @@ fields!(ingress::report::Tally => Tally { epoch, traffic });
 fields!(ingress::report::Traffic => Traffic { responses, latencies, latency_sum_us });
 
 entries!(backup::kept::Report => KeptReport);
-fields!(backup::kept::Reported => KeptCopy { volume, role, arrival, is_intact, kept_ms, expires_ms, bytes });
+fields!(backup::kept::Reported => KeptCopy {
+    volume, role, arrival, is_intact, is_destroyed, overwritten, kept_ms, expires_ms, bytes
+});
 entries!(backup::orders::Report => VolumeReport);
 variants!(backup::orders::Status => VolumeStatus in volume_status { Running(progress), Done(snapshot), Failed(cause) });
 

@@ -136,6 +136,8 @@ fn kept_copies_and_their_orders_arrive_unchanged() {
         role: Some("shop".into()),
         arrival: None,
         is_intact: true,
+        is_destroyed: true,
+        overwritten: Some("a/b".into()),
         kept_ms: 1,
         expires_ms: Some(2),
         bytes: Some(0),

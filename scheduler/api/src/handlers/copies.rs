@@ -1,12 +1,17 @@
-//! The route that starts an isolated copy of a project on one of its backups.
+//! The route that starts an isolated copy of a project on one of its backups or kept copies.
 
 use backup::api::Selection;
+use platform_state::backups::Transfer;
 use routes::types::CopyProject;
 use scheduler_admission::definition::ServiceDefinition;
 use scheduler_admission::permissions::check_change_path;
-use scheduler_admission::{Error, Intent, Reader, Request, Source, StatedOrigin};
+use scheduler_admission::{Context, Error, Intent, Reader, Request, Source, StatedOrigin};
+use scheduler_core::model::Path;
 use scheduler_core::model::operations::{CopyStage, ProjectCopy, Work};
 use scheduler_core::template::{MountSource, Network, VolumeKind};
+use scheduler_core::volumes::kept::Kept;
+use scheduler_core::volumes::trials::plan_duplication;
+use scheduler_core::volumes::units::units;
 
 use super::projects::group;
 use super::{Route, operations, restores};
@@ -37,20 +42,54 @@ fn copy(
     if context.state.project_services(&from).next().is_none() {
         return Err(Error::Conflict(format!("{from} has no services to copy")));
     }
+    let kept =
+        snapshot.as_deref().and_then(|id| plan_kept(context, request, &from, id)).transpose()?;
     reader.origin = StatedOrigin::Compose;
     for service in context.state.project_services(&from) {
         let (id, current) = (&service.id, &service.current);
         let original = ServiceDefinition::of(id, &current.spec, current.scale);
-        let isolated = isolate(original, (from.as_str(), to.as_str()))
+        let mut isolated = isolate(original, (from.as_str(), to.as_str()))
             .map_err(|cause| Error::Conflict(format!("{id} cannot be isolated: {cause}")))?;
+        place(context, &mut isolated, kept.as_deref().unwrap_or_default());
         let locate = |field: &str| format!("{id}/{field}");
         copy.services
             .extend(reader.service(isolated, Source { document: Vec::new(), locate: &locate }));
     }
     let selection = Selection { at_ms, snapshot, ..Selection::default() };
-    let (restores, skipped) = restores::plan(context, from.as_str(), &selection)?;
+    let (restores, skipped) = match kept {
+        Some(transfers) => (transfers, Vec::new()),
+        None => restores::plan(context, from.as_str(), &selection)?,
+    };
     (copy.restores, copy.skipped) = (restores, skipped.into_iter().map(Into::into).collect());
     Ok(operations::submit(request, Work::Copy(Box::new(copy))))
+}
+
+/// Plans the transfers from a kept copy, if the project has one with this id.
+fn plan_kept(
+    context: Context<'_>,
+    request: &Request,
+    project: &Path,
+    id: &str,
+) -> Option<Result<Vec<Transfer>, Error>> {
+    let (state, since) = (context.state, restores::earliest(context, project.as_str()));
+    let all = units(state, context.view.cluster);
+    let is_own =
+        |copy: &&Kept| copy.at >= since && *copy.describe(state, &all).0 == *project.as_str();
+    let own: Vec<&Kept> = request.kept_copies.iter().filter(is_own).collect();
+    let named = own.iter().find(|copy| copy.is_named(id))?;
+    Some(plan_duplication((state, context.view), &all, named, &own).map_err(Error::Conflict))
+}
+
+/// Has each volume of a definition created on the host of the kept copy that fills it.
+fn place(context: Context<'_>, service: &mut ServiceDefinition, transfers: &[Transfer]) {
+    for mount in service.template.containers.iter_mut().flat_map(|it| &mut it.mounts) {
+        let MountSource::Group(volume) = &mut mount.source else { continue };
+        let own =
+            transfers.iter().find(|it| it.volumes.iter().any(|(it, _)| *it.name == *volume.name));
+        if let Some(agent) = own.and_then(|transfer| transfer.phase.target()) {
+            volume.host = Some(context.hostname(agent).into());
+        }
+    }
 }
 
 /// Moves a definition from one group to another, and removes all that connects it to anything outside that group.

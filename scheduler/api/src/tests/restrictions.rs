@@ -12,7 +12,7 @@ use super::{AGENT, Client, error_paths};
 use crate::Api;
 
 /// Returns the client of a cluster that has an agent with each list of further capabilities.
-fn client(agents: &[&[i32]]) -> Client {
+pub(super) fn client(agents: &[&[i32]]) -> Client {
     let mut harness = Harness::new(&[]);
     for numbers in agents {
         let mut register = harness.host.world.hello(None, AGENT);

@@ -124,7 +124,9 @@ pub(crate) fn summary(context: Context<'_>, operation: &Operation) -> types::Ope
 pub(crate) fn operation(context: Context<'_>, operation: &Operation) -> types::Operation {
     let done = operations::done(context.state, context.view, operation);
     let visible = done.iter().filter(|done| match done {
-        Done::Moved { volume, .. } | Done::Saved { volume } => may_view_volume(context, volume),
+        Done::Moved { volume, .. } | Done::Kept { volume, .. } | Done::Saved { volume } => {
+            may_view_volume(context, volume)
+        }
         Done::Deleted(effect) => may_view_effect(context, effect),
         Done::ClusterSaved => true,
     });

@@ -45,6 +45,7 @@ pub enum Wait {
 pub enum Done {
     Moved { volume: String, host: Arc<str> },
     Deleted(Effect),
+    Kept { volume: String, copy: Arc<str> },
     Saved { volume: String },
     ClusterSaved,
 }
@@ -143,6 +144,10 @@ impl fmt::Display for Done {
             Self::Deleted(effect) => {
                 write!(f, "deleted the {}", effect.deleted().unwrap_or_default())
             }
+            Self::Kept { volume, copy } => write!(
+                f,
+                "{volume}: `mesolith backup restore-copy {copy:.8}` brings its data back, and `delete-copy` frees its space"
+            ),
             Self::Saved { volume } => write!(f, "{volume}: saved"),
             Self::ClusterSaved => f.write_str("(cluster): saved"),
         }

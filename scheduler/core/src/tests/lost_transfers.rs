@@ -216,6 +216,7 @@ fn a_conflict_is_unexplained_until_the_restored_masters_restore_its_volume() {
         let volumes = all[0].protected(source);
         let (role, volume) = volumes[0].resource.volume_id().expect("an id");
         let copy = Kept {
+            cause: crate::volumes::kept::Cause::Transfer,
             agent: source,
             id: "copy".into(),
             volume: volume.clone(),

@@ -1,20 +1,42 @@
-//! Plans the return of the copies that agents keep, such as those that the latest restore has replaced.
+//! Names the copies that agents keep of destroyed, overwritten and replaced data, and plans their return.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use platform_state::backups::{Phase, Source, Transfer, Volume};
+use platform_state::namespaces::prefix_of;
 use statemachine::resources::Name;
 use statemachine::{AgentId, Time};
+use task_preparation::kept::{Place, copy_id};
 
-use super::name::named_owner;
+use super::listing::Listed;
 use super::transfers::is_connected;
 use super::units::{Part, Unit};
 use crate::host::View;
 use crate::model::{Amounts, State, Workload};
-use crate::placement::{is_eligible, regular_quantities};
+use crate::placement::{is_eligible, policy, regular_quantities};
+use crate::template::VolumeKind;
 
 const SEE_COPIES: &str = "see `mesolith backup copies`";
+/// The minimum length of the start of a copy's id.
+pub const ID_CHARS_MIN: usize = 8;
+
+/// What has left a copy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// A move, a restore or a failover.
+    Transfer,
+    Destruction,
+    /// The files below this path of the volume were overwritten in place. The copy has no others.
+    Overwrite(Arc<str>),
+}
+
+/// Returns the id of the copy that the destruction of a volume leaves.
+pub fn copy_of(cluster: &statemachine::State, volume: &Listed) -> Option<String> {
+    let has_data = !matches!(volume.kind, Some(VolumeKind::Anchor | VolumeKind::HostPath));
+    cluster.agents.get(&volume.agent).filter(|agent| has_data && policy(agent).keeps_copies())?;
+    copy_id(volume.persistence_id.as_deref()?)
+}
 
 /// The former data of a volume, which an agent has set aside.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,10 +51,41 @@ pub struct Kept {
     pub arrival: Option<Arc<str>>,
     /// Whether it is known to have all data that the volume had.
     pub is_intact: bool,
+    pub cause: Cause,
     pub at: Time,
 }
 
 impl Kept {
+    /// Returns whether a client means it by its id, or by a start of that.
+    pub fn is_named(&self, id: &str) -> bool {
+        *self.id == *id || id.len() >= ID_CHARS_MIN && self.id.starts_with(id)
+    }
+
+    /// Returns the only path of its volume that it has.
+    pub fn part(&self) -> Option<&str> {
+        match &self.cause {
+            Cause::Overwrite(path) if !path.is_empty() => Some(path),
+            _ => None,
+        }
+    }
+
+    /// Finds the volume that it can replace, or explains why there is none.
+    pub(super) fn replaceable(
+        &self,
+        state: &State,
+        units: &[Unit],
+    ) -> Result<(usize, Volume), String> {
+        let (id, name) = (&*self.id, self.describe(state, units).1);
+        if let Some(path) = self.part() {
+            return Err(format!(
+                "the copy has only {path} of {name}; pass `--snapshot {id:.8}` to `compose restore --path` or `backup extract`"
+            ));
+        }
+        self.target(state, units).ok_or_else(|| {
+            format!("{name} was destroyed; deploy its service again first, or read the copy with `mesolith backup extract {id:.8}`")
+        })
+    }
+
     /// Returns whether restored masters have preferred another copy by inference, not through a restore of their own.
     pub fn is_unexplained(&self, state: &State) -> bool {
         state.restored_at.is_some_and(|restored_at| {
@@ -61,8 +114,22 @@ impl Kept {
             let is_here = !part.owner.is_empty() || part.agent == Some(self.agent);
             part.volumes().find(|it| is_here && self.is_of(it))
         };
-        let mut all = units.iter().enumerate();
-        all.find_map(|(position, unit)| Some((position, unit.parts.iter().find_map(own)?)))
+        // A volume that was created again takes the place of the destroyed one, within its owner and role.
+        let place = Place::of(&self.volume);
+        let successor = |part: &Part| {
+            part.volumes().find(|it| {
+                place.is_some_and(|place| owner_of(place) == *it.owner)
+                    && place == Place::of(it.id())
+                    && it.resource.volume_id().is_some_and(|(role, _)| {
+                        self.role.as_ref().is_none_or(|own| **own == **role)
+                    })
+            })
+        };
+        let find = |matching: &dyn Fn(&Part) -> Option<Volume>| {
+            let mut all = units.iter().enumerate();
+            all.find_map(|(position, unit)| Some((position, unit.parts.iter().find_map(matching)?)))
+        };
+        find(&own).or_else(|| find(&successor))
     }
 
     /// Returns the owner and the name of its volume, which may have been destroyed.
@@ -71,9 +138,21 @@ impl Kept {
         if let Some(volume) = self.target(state, units).map(|it| it.1).or_else(former) {
             return (volume.owner.clone(), volume.describe());
         }
-        let owner = named_owner(&self.volume).map(|it| Arc::from(it.as_str()));
-        (owner.unwrap_or_default(), self.volume.to_string())
+        let Some(place) = Place::of(&self.volume) else {
+            return (Arc::default(), self.volume.to_string());
+        };
+        let (owner, index) = (owner_of(place), place.index.map_or_default(|it| format!("#{it}")));
+        // A volume that was moved to another namespace keeps its id, but has that namespace's role. Only administrators see its copy.
+        let role = format!("/{}", self.role.as_deref().unwrap_or_default());
+        let is_moved = state.platform.namespaces.namespace_of(&role).is_some()
+            && prefix_of(&role) != prefix_of(&owner);
+        (if is_moved { "" } else { &owner }.into(), format!("{owner}/{}{index}", place.name))
     }
+}
+
+/// Returns the id of the service or group that a volume was created for.
+fn owner_of(place: Place<'_>) -> String {
+    format!("/{}", place.owner.replace('_', "/"))
 }
 
 /// Iterates over the volumes that transfers and backups name, newest first.
@@ -113,7 +192,7 @@ pub fn replaced_last<'a>(
         }
         let arrival = transfer.arrival(*number);
         for (volume, _) in transfer.volumes.iter().filter(|(it, _)| it.is_under(path)) {
-            let own = || copies.iter().filter(|it| it.is_of(volume));
+            let own = || copies.iter().filter(|it| it.cause == Cause::Transfer && it.is_of(volume));
             let mut replaced: Vec<_> =
                 own().filter(|it| it.arrival.as_deref() == Some(&arrival)).collect();
             // After a restore on another host, the former host sets its copy aside when it returns.
@@ -150,12 +229,7 @@ pub fn plan_reinstatement(
 ) -> Result<Vec<Transfer>, String> {
     let mut planned = BTreeMap::<usize, Transfer>::new();
     for copy in copies {
-        let (position, volume) = copy.target(state, units).ok_or_else(|| {
-            format!(
-                "{} was destroyed, so its copy can replace nothing",
-                copy.describe(state, units).1
-            )
-        })?;
+        let (position, volume) = copy.replaceable(state, units)?;
         let transfer = planned.entry(position).or_insert_with(|| Transfer {
             at: Time(0),
             source: Source::Kept { at: copy.at },

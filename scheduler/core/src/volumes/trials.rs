@@ -2,16 +2,58 @@
 
 use std::collections::BTreeMap;
 
-use platform_state::backups::{Phase, Transfer};
-use statemachine::AgentId;
+use platform_state::backups::{Phase, Source, Transfer};
 use statemachine::resources::Name;
+use statemachine::{AgentId, Time};
 use task_preparation::replica::CAPABILITY;
 
+use super::kept::Kept;
 use super::transfers::is_connected;
 use super::units::{Part, Purpose, Unit};
 use crate::host::View;
 use crate::model::State;
-use crate::placement::{is_eligible, regular_quantities};
+use crate::placement::{is_eligible, policy, regular_quantities};
+
+/// The longest time between the copies that one event leaves of the volumes of a project.
+const SAME_EVENT_MS: u64 = 60_000;
+
+/// Plans to fill a project's copy from a kept copy, and from those that the same event has left of its other volumes.
+pub fn plan_duplication(
+    (state, view): (&State, View<'_>),
+    units: &[Unit],
+    named: &Kept,
+    others: &[&Kept],
+) -> Result<Vec<Transfer>, String> {
+    named.replaceable(state, units)?;
+    let distance = |copy: &Kept| copy.at.0.abs_diff(named.at.0);
+    let mut siblings = others.to_vec();
+    siblings.retain(|copy| {
+        (&copy.cause, &copy.arrival) == (&named.cause, &named.arrival)
+            && distance(copy) <= SAME_EVENT_MS
+    });
+    siblings.sort_by_key(|copy| distance(copy));
+    let mut transfers = Vec::<Transfer>::new();
+    for copy in std::iter::once(named).chain(siblings) {
+        let Ok((_, volume)) = copy.replaceable(state, units) else { continue };
+        if transfers.iter().any(|transfer| transfer.has(&volume)) {
+            continue;
+        }
+        let agent = view.cluster.agents.get(&copy.agent);
+        if !agent.is_some_and(|agent| policy(agent).keeps_copies()) {
+            return Err(format!(
+                "the agent with the copy of {} cannot duplicate it; upgrade that agent",
+                volume.describe()
+            ));
+        }
+        transfers.push(Transfer {
+            at: Time(0),
+            source: Source::Kept { at: copy.at },
+            volumes: vec![(volume, copy.id.clone())],
+            phase: Phase::Copying(copy.agent),
+        });
+    }
+    Ok(transfers)
+}
 
 /// Lists the agents on which a drill of a unit is tried in turn: one that could take over its services, and then its own.
 pub fn drill_hosts(state: &State, view: View<'_>, unit: &Unit) -> Vec<AgentId> {

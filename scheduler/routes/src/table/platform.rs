@@ -179,6 +179,8 @@ routes! {
     EXPORT_VOLUME = GET "api/volumes/{agent}/export" [role, id, live], () => Raw, Member, SMALL, Safe;
     /// Extract a tar archive into a volume
     IMPORT_VOLUME = POST "api/volumes/{agent}/import" [role, id, replace], Raw => Raw, Member, STREAMED, Repeated;
+    /// Keep a copy of a file or directory of a volume, and return its id
+    KEEP_FILES = POST "api/volumes/{agent}/keep" [role, id, file], () => Raw, Member, SMALL, Repeated;
     /// Check that the client can reach a volume through this master
     PROBE_VOLUME = GET "api/volumes/{agent}" [role, id, access], () => Value, Member, SMALL, Safe;
 }

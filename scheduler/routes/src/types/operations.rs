@@ -32,7 +32,7 @@ pub struct CopyProject {
     pub into: String,
     /// It uses the newest backups up to this time, in milliseconds since the epoch.
     pub at_ms: Option<u64>,
-    /// It uses only the backup with this snapshot.
+    /// It uses only the backup with this snapshot, or the kept copy with this id.
     pub snapshot: Option<String>,
 }
 

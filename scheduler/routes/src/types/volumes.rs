@@ -75,6 +75,8 @@ body! {
         pub kind: Option<VolumeKind>,
         /// The newest generation that is known. Unset until its agent has reported one.
         pub generation: Option<u64>,
+        /// The id of the kept copy that its destruction leaves. Unset if it leaves none.
+        pub copy: Option<String>,
     }
 
     pub struct UndefinedWorkloads {

@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 use crate::storage::host_data::HostData;
 use crate::storage::volume_paths::DiskPath;
-use crate::storage::{access, root_volumes};
+use crate::storage::{access, kept_copies, root_volumes};
 
 /// Entries in a disk's `volumes` directory: the trash, and the disk's id.
 const TRASH: &str = ".trash";
@@ -110,6 +110,20 @@ impl Disk {
         }
         delete(self.volumes.try_clone()?, vec![name]);
         Ok(())
+    }
+
+    /// Makes a volume's directory the data of a new kept copy, once `describe` has written its record.
+    pub(super) fn keep(
+        &self,
+        volume: &Volume,
+        id: &str,
+        describe: impl Fn(&Path),
+    ) -> io::Result<()> {
+        let parent = Path::new(kept_copies::REPLACED);
+        let kept = kept_copies::create(&proc_fd_path(&self.volumes).join(parent), id)?;
+        describe(&kept);
+        let moved = self.move_to(&self.path_of(volume), &parent.join(id).join(&volume.id));
+        moved.inspect_err(|_| drop(remove(&kept)))
     }
 
     /// Preserves existing data at a new volume's path for the operator. It may belong to a volume of a removed agent

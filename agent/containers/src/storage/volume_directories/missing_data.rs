@@ -86,7 +86,7 @@ impl VolumeDirectories {
     }
 
     /// Returns whether a volume has a mark that is not known to be of another generation.
-    fn is_marked(&self, volume: &Volume, since: u64) -> io::Result<bool> {
+    pub(super) fn is_marked(&self, volume: &Volume, since: u64) -> io::Result<bool> {
         let Some(target) = optional(fs::read_link(self.mark_of(volume)))? else { return Ok(false) };
         let marked = target.to_str().and_then(|it| it.parse().ok()).unwrap_or(0);
         Ok(since == 0 || [0, since].contains(&marked))

@@ -4,6 +4,7 @@
 //! desired state before a container gets a volume, and after a restart. The event loop never waits for this, because a
 //! disk may be unresponsive.
 
+mod destruction;
 mod disk;
 mod missing_data;
 mod records;
@@ -24,7 +25,7 @@ use agent_sys::private_directory;
 use rustix::fs::{XattrFlags, fsetxattr, getxattr};
 use serde::{Deserialize, Serialize};
 use task_preparation::replica::is_anonymous;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 
 use self::disk::Disk;
 pub use self::disk::{check_mounted, clear_trash};
@@ -66,6 +67,7 @@ pub struct VolumeDirectories {
     volume_list: Mutex<VolumeList>,
     admissions: Mutex<Admissions>,
     records: watch::Sender<Records>,
+    new_copies: Notify,
     /// See [`VolumeDirectories::checkpointed_through`].
     checkpointed: u64,
 }
@@ -109,6 +111,7 @@ impl VolumeDirectories {
             volume_list,
             admissions: Mutex::default(),
             records: watch::Sender::new(Records::new()),
+            new_copies: Notify::new(),
             checkpointed: u64::MAX,
         }
     }
@@ -411,7 +414,7 @@ impl VolumeDirectories {
                 return Err(io::Error::other("the volume's disk is not mounted"));
             }
             self.remove_record(volume)?;
-            disk.move_to_trash(&disk.path_of(volume))
+            self.destroy(&disk, volume, tracked_volume.since)
         };
         let discarded = discard().and_then(|()| self.unmark(volume, tracked_volume.since));
         if let Err(error) = &discarded {

@@ -382,3 +382,27 @@ fn a_copy_that_is_older_than_its_launch_is_neither_mounted_nor_advanced() {
     agent.check_generation(&volume, &[("a".to_owned(), 6)].into()).expect_err("an older copy");
     assert_eq!(reported(2), 0, "the record ends with its volume");
 }
+
+#[test]
+fn only_the_data_of_the_built_in_scheduler_outlasts_its_volume() {
+    use crate::storage::kept_copies::{Origin, REPLACED};
+
+    let (fixture, own, moved) = (Fixture::new(), "db.instance-1#data#0", "db.instance-1#log#0");
+    let parent = Fixture::volume(own).disk.volumes(fixture.0.path()).join(REPLACED);
+    let kept = parent.join(task_preparation::kept::copy_id(own).expect("an id"));
+    // A later volume with the same id leaves a second copy.
+    for (generation, text) in [(1, "first"), (2, "second")] {
+        let agent = fixture.agent(&[(own, generation), (moved, generation), ("a", generation)]);
+        agent.set_lacks_data(&Fixture::volume(moved), true).expect("marked");
+        for id in [own, moved, "a"] {
+            fs::write(fixture.file(id), text).expect("written");
+        }
+        fixture.agent(&[]);
+        assert!(!fixture.file(own).exists() && !fixture.file("a").exists());
+        assert_eq!(fs::read_to_string(kept.join(own).join("file")).expect("kept"), text);
+        assert_eq!(fs::read_dir(&parent).expect("listed").count() as u64, generation);
+    }
+    let origin = Origin::read(&kept).expect("a record");
+    assert!(origin.is_destroyed && origin.is_intact && origin.id == own && origin.role == "r");
+    assert_eq!(kept.metadata().expect("a directory").mode() & 0o777, 0o700);
+}

@@ -18,7 +18,7 @@ impl Row for KeptCopy {
         let doubt = if self.is_intact { "" } else { ", may be incomplete" };
         vec![
             self.id.chars().take(8).collect(),
-            self.volume.clone(),
+            format!("{}{}", self.volume, self.path.as_ref().map_or_default(|it| format!(":{it}"))),
             self.host.clone(),
             format!("{}{doubt}", self.kind),
             time_ms(self.kept_ms),

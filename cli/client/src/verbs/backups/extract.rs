@@ -17,7 +17,7 @@ use crate::verbs::details::time_ms;
 /// A destination that is a directory receives the source under its name; a source that ends with /. stands for its content.
 #[derive(Debug, Args)]
 pub(in crate::verbs) struct Extract {
-    /// Its name, from `backup list`
+    /// Its name, from `backup list`, or the id of a kept copy, from `backup copies`
     volume: String,
 
     /// The path within the volume

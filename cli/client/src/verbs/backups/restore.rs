@@ -20,7 +20,7 @@ pub(in crate::verbs) struct Choice {
     #[arg(long, value_name = "TIME", value_parser = crate::times::until)]
     pub(super) at: Option<u64>,
 
-    /// Use only the backup with this snapshot, from `backup list`
+    /// Use only the backup with this snapshot, from `backup list`. `extract`, --path and --into also take one of `backup copies`
     #[arg(long, value_name = "ID", conflicts_with = "at")]
     pub(super) snapshot: Option<String>,
 }

@@ -4,13 +4,14 @@ use std::process::ExitCode;
 
 use anyhow::{Context, bail, ensure};
 use clap::Args;
+use routes::types::VolumeState;
 use scheduler_core::template::{GroupVolume, MountSource, Template, VolumeKind};
 use task_tools::Tool;
 use task_tools::archive::{Destination, Purpose, Source};
 
 use super::exec::Index;
 use super::project::ProjectFlags;
-use crate::client::Leader;
+use crate::client::{AgentVolume, Leader};
 use crate::say::say;
 use crate::verbs::backups::extract::download;
 use crate::verbs::backups::restore::RestoreFlags;
@@ -25,7 +26,8 @@ pub(super) struct Restore {
     #[command(flatten)]
     flags: RestoreFlags,
 
-    /// Only overwrite this file or directory in a running container. Files that the backup lacks stay, and nothing restarts
+    /// Only overwrite this file or directory in a running container. Files that the backup lacks stay, and nothing restarts. The
+    /// overwritten files are kept for seven days
     #[arg(long, value_name = "SERVICE:PATH", conflicts_with_all = ["lost", "undo", "dry_run"])]
     path: Option<String>,
 
@@ -85,6 +87,12 @@ impl Restore {
             keeps_owners: true,
             purpose: Purpose::Restore { parents },
         });
+        let copy = keep(leader, &volume, &inner).await.context("cannot keep the current files")?;
+        if let Some(copy) = copy {
+            say(&format!(
+                "the current files are kept for seven days as the copy {copy:.8}; `--path {argument} --snapshot {copy:.8}` puts them back"
+            ));
+        }
         let ends = Ends { input, ..Ends::standard()? };
         let code = replicas[0].run_tool(leader, &tool, Some("root"), ends).await?;
         if code == 0 {
@@ -92,6 +100,24 @@ impl Restore {
         }
         Ok(code.into())
     }
+}
+
+/// Has the agent of a group volume keep a copy of a path in it. Returns the copy's id, unless the path does not exist.
+async fn keep(leader: &Leader, name: &str, path: &str) -> anyhow::Result<Option<String>> {
+    let mut volumes = leader.call(routes::VOLUMES).await?.volumes.into_iter();
+    let volume = volumes.find(|it| {
+        it.shared && it.state == VolumeState::InUse && format!("{}/{}", it.service, it.name) == name
+    });
+    let volume = volume.with_context(|| format!("no task uses the volume {name}"))?;
+    let host_path = volume.origin.filter(|_| volume.kind == Some(VolumeKind::HostPath));
+    let persistence_id = volume.persistence_id.context("you may not view the volume's role")?;
+    let own = AgentVolume {
+        leader: leader.clone(),
+        agent_id: volume.agent_id,
+        role: volume.role,
+        persistence_id,
+    };
+    own.keep(path, host_path.as_deref().unwrap_or_default()).await
 }
 
 fn components(path: &str) -> Vec<&str> {

@@ -8,6 +8,7 @@ use clap::Args;
 
 use super::deploy::DeployFlags;
 use super::submissions::submissions;
+use super::volumes::Before;
 use crate::client::Leader;
 use crate::verbs::definitions::{IfVersion, read};
 
@@ -45,7 +46,13 @@ impl Apply {
             for it in &mut submissions {
                 self.condition.add_to(&mut it.request);
             }
-            self.flags.deploy(leader, &submissions).await
+            let before =
+                if self.destroy_volumes { Some(Before::read(leader).await?) } else { None };
+            let code = self.flags.deploy(leader, &submissions).await?;
+            if let Some(before) = before {
+                before.announce(leader, "/").await?;
+            }
+            anyhow::Ok(code)
         };
         apply.await.with_context(|| format!("cannot apply {}", self.file.display()))
     }

@@ -129,7 +129,7 @@ pub(super) struct Import {
     #[command(flatten)]
     target: Target,
 
-    /// Delete the files that the volume has, once the whole archive has arrived
+    /// Replace the files that the volume has, once the whole archive has arrived. They are kept for seven days
     #[arg(long)]
     replace: bool,
 }
@@ -137,15 +137,20 @@ pub(super) struct Import {
 impl Import {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
         let volume = self.target.find(leader, Some("scale the service to 0 first")).await?;
-        if self.target.is_pipe() {
-            volume.import(self.replace, tokio::io::stdin()).await?;
+        let copy = if self.target.is_pipe() {
+            volume.import(self.replace, tokio::io::stdin()).await?
         } else {
             let path = &self.target.file;
             let file = File::open(path).await;
             let file = file.with_context(|| format!("cannot read {}", path.display()))?;
-            volume.import(self.replace, file).await?;
-        }
+            volume.import(self.replace, file).await?
+        };
         say("imported the volume");
+        if let Some(copy) = copy {
+            say(&format!(
+                "its former files are kept for seven days as the copy {copy:.8}; see `mesolith backup copies`"
+            ));
+        }
         Ok(ExitCode::SUCCESS)
     }
 }

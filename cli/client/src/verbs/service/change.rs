@@ -8,6 +8,7 @@ use routes::types::{RollBackService, ScaleService, ServiceState};
 
 use super::deploy::{DeployFlags, Submission};
 use super::follow::WaitFlags;
+use super::volumes::Before;
 use crate::client::Leader;
 use crate::resolve::workload::{ServiceId, Target};
 use crate::say::say;
@@ -145,7 +146,7 @@ pub(super) struct Remove {
     #[arg(value_name = "SERVICE")]
     id: ServiceId,
 
-    /// Also destroy the service's persistent volumes, instead of retaining them
+    /// Also destroy the service's persistent volumes, instead of retaining them. `backup copies` has their data for seven days
     #[arg(long)]
     destroy_volumes: bool,
 
@@ -161,7 +162,11 @@ impl Remove {
         };
         let route = route.at(&self.id.0).query("destroyVolumes", &self.destroy_volumes);
         let flags = DeployFlags { dry_run: false, force: true, wait: self.wait };
+        let before = if self.destroy_volumes { Some(Before::read(leader).await?) } else { None };
         let code = flags.deploy(leader, &[Submission::new(route)]).await?;
+        if let Some(before) = before {
+            before.announce(leader, &self.id.0).await?;
+        }
         if is_stateful && !self.destroy_volumes {
             say(
                 "the volumes are retained; `mesolith service wipe SERVICE --retained` destroys them",

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::str::FromStr;
 
 use clap::Args;
-use routes::types::{MoveVolumes, Undefined, Volume, Volumes, WipeVolumes};
+use routes::types::{MoveVolumes, Undefined, Volume, VolumeState, Volumes, WipeVolumes};
 use scheduler_core::template::{self, Disk, Mount, MountSource};
 use task_usage::names::short_name;
 
@@ -62,7 +62,40 @@ impl List {
     }
 }
 
+/// The volumes before a request that may destroy some.
+pub(super) struct Before(Vec<Volume>);
+
+impl Before {
+    pub(super) async fn read(leader: &Leader) -> anyhow::Result<Self> {
+        let mut volumes = leader.call(routes::VOLUMES).await?.volumes;
+        volumes.retain(|it| it.state != VolumeState::Destroying);
+        Ok(Self(volumes))
+    }
+
+    /// Names the kept copy of each volume below `path` that the request has destroyed.
+    pub(super) async fn announce(self, leader: &Leader, path: &str) -> anyhow::Result<()> {
+        let (Self(after), group) =
+            (Self::read(leader).await?, format!("{}/", path.trim_end_matches('/')));
+        let is_left = |old: &Volume| {
+            after.iter().any(|it| it.instance == old.instance && it.name == old.name)
+        };
+        let own = self.0.iter().filter(|it| it.service == path || it.service.starts_with(&group));
+        for Volume { service, name, index, copy, .. } in own.filter(|it| !is_left(it)) {
+            let name = format!("{service}/{name}{}", index.map_or_default(|it| format!("#{it}")));
+            say(&match copy {
+                Some(copy) => format!(
+                    "the data of {name} is kept for seven days as the copy {copy:.8}; see `mesolith backup copies`"
+                ),
+                None => format!("{name} leaves no kept copy"),
+            });
+        }
+        Ok(())
+    }
+}
+
 /// Destroy the volumes of one instance, which starts again empty, or a service's retained volumes
+///
+/// Their data is kept for seven days, and `backup copies` lists it.
 #[derive(Debug, Args)]
 pub(super) struct Wipe {
     /// Service id
@@ -93,9 +126,10 @@ impl Wipe {
                 *name = id;
             }
         }
-        let body = WipeVolumes { instance };
+        let (body, before) = (WipeVolumes { instance }, Before::read(leader).await?);
         leader.call(routes::WIPE_VOLUMES.at(&self.id.0).with(&body)).await?;
         say("the volumes are destroyed once they are unused and their agent is connected");
+        before.announce(leader, &self.id.0).await?;
         Ok(ExitCode::SUCCESS)
     }
 }

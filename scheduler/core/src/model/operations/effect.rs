@@ -66,6 +66,11 @@ pub enum Effect {
     /// The volume stays on an agent that runs nothing.
     VolumeLeft(Arc<str>),
     VolumeDestroyed(Arc<str>),
+    /// The data of a destroyed volume stays on its host as the kept copy with this id.
+    CopyKept {
+        volume: Arc<str>,
+        copy: Arc<str>,
+    },
     VolumeKept {
         volume: Arc<str>,
         cause: Keeping,
@@ -149,6 +154,7 @@ impl Effect {
                 | Self::JobAwaited(_)
                 | Self::VolumesSaved(_)
                 | Self::ClusterSaved
+                | Self::CopyKept { .. }
                 | Self::VolumeKept { .. }
                 | Self::OrphanKept(_)
                 | Self::ImageKept { .. }
@@ -225,6 +231,7 @@ impl Effect {
             | Self::VolumeLeft(volume)
             | Self::VolumeReplaced { volume, .. }
             | Self::VolumeCopied { volume, .. }
+            | Self::CopyKept { volume, .. }
             | Self::VolumeKept { volume, .. }
             | Self::VolumeDestroyed(volume) => Some(volume),
             _ => None,
@@ -270,6 +277,9 @@ impl fmt::Display for Effect {
             Self::VolumeMoved(volume) => write!(f, "volume {volume} moves to another host"),
             Self::VolumeLeft(volume) => write!(f, "volume {volume} stays on the host"),
             Self::VolumeDestroyed(volume) => write!(f, "volume {volume} is destroyed"),
+            Self::CopyKept { volume, copy } => {
+                write!(f, "the data of {volume} is kept for seven days as the copy {copy:.8}")
+            }
             Self::VolumeKept { volume, cause } => f.write_str(&cause.describe(volume)),
             Self::Removed(workload) => write!(f, "{workload} stops and is removed"),
             Self::OrphanKept(Workload::Service(id)) => {

@@ -288,12 +288,14 @@ impl Driver for Removal {
 
     fn done(&self, Context { operation, .. }: Context<'_>) -> Vec<Done> {
         let has_deleted = operation.verdict == Some(Verdict::Succeeded);
-        let effects = operation.plan.effects.iter();
-        effects
-            .filter(|it| has_deleted && it.deleted().is_some())
-            .cloned()
-            .map(Done::Deleted)
-            .collect()
+        let effects = operation.plan.effects.iter().filter(|_| has_deleted);
+        let done = |effect: &Effect| match effect {
+            Effect::CopyKept { volume, copy } => {
+                Some(Done::Kept { volume: volume.to_string(), copy: copy.clone() })
+            }
+            _ => effect.deleted().map(|_| Done::Deleted(effect.clone())),
+        };
+        effects.filter_map(done).collect()
     }
 
     /// The services and jobs stay removed, and nothing is deleted.

@@ -10,6 +10,7 @@ use crate::model::{Outcome, Path, Replica, Service, Spec, State, VolumeOwner, Vo
 use crate::services::{Rejection, volume_owner};
 use crate::template::VolumeKind;
 use crate::volumes::group::is_wanted;
+use crate::volumes::kept::copy_of;
 use crate::volumes::{Listed, VolumeState, list};
 
 /// Adds the destroyed and the kept volumes to a removal whose workloads are selected. Returns the former.
@@ -68,6 +69,10 @@ pub(super) fn select(
         destroyed.extend(own.iter().filter(|it| !is_anchored(it)).map(|it| Listed::clone(it)));
         removal.archives = own.iter().any(|it| is_anchored(it));
     }
+    removal.kept.extend(destroyed.iter().filter_map(|volume| {
+        let copy = copy_of(view.cluster, volume)?.into();
+        Some(Effect::CopyKept { volume: name(volume).into(), copy })
+    }));
     removal.deletions.volumes.extend(destroyed.iter().map(|volume| NamedVolume {
         owner: volume.service.clone(),
         id: volume.instance,
