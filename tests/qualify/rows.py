@@ -90,7 +90,7 @@ def rows(seed: int) -> list[Row]:
         live("releases", "compose-releases", "compose-releases-long", "project-routes"),
         live("scaling", "autoscaling", "what-if"),
         live("placement", "placement"),
-        live("moves", "moves"),
+        live("moves", "moves", "retirement"),
         live("protection", "protection-long", "eviction-long", "idle-containers", "colocation-latency", "colocation-experiment"),
         live("manual", "tutorials", "guides"),
         live("applications", "compose-proof", "compose-lost-host", "second-day", "other-builders"),

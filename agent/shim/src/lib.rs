@@ -17,6 +17,7 @@ mod meter;
 pub mod output_archive;
 pub mod progress_file;
 mod recording;
+mod results;
 pub mod runtime_directory;
 mod slot;
 mod supervisor;

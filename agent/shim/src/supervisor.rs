@@ -33,6 +33,8 @@ const PARENT_POLL_INTERVAL: Duration = Duration::from_millis(200);
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a session's background processes may keep its output open, as in Docker.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The wait status of a program that has exited with 1.
+const FAILED: i32 = 1 << 8;
 /// The cause of an exit with [`KillReason::LeaseEnded`].
 const LEASE_ENDED: &str =
     "the lease on its volumes has ended, because neither the leader nor the successor renewed it";
@@ -173,6 +175,9 @@ impl Running {
                 }
                 self.copy_output(true);
                 let status = self.status.take().map_or(status, |pipe| program_status(pipe, status));
+                let lost =
+                    crate::results::keep(&self.supervisor.spec).err().filter(|_| status == 0);
+                let status = if lost.is_some() { FAILED } else { status };
                 let killed = self.killing.map(|killing| killing.reason);
                 let accounting = self.meter.as_mut().map(|meter| Box::new(meter.finish(status)));
                 let usage =
@@ -184,6 +189,9 @@ impl Running {
                 self.lease = None;
                 let failure =
                     (killed == Some(KillReason::LeaseEnded)).then(|| LEASE_ENDED.to_owned());
+                let failure = failure.or(lost.map(|error| {
+                    format!("cannot keep the files of its working directory: {error}")
+                }));
                 let position = self.slot.as_ref().map(|slot| slot.queue.position());
                 let slot_failure =
                     self.slot.as_mut().and_then(|slot| slot.finish(&self.supervisor.spec));

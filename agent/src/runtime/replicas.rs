@@ -67,10 +67,8 @@ impl ReplicaReporter {
             let (replicas, id) = (Arc::clone(&self.replicas), self.container_id.clone());
             drop(spawn_blocking(move || replicas.complete_adoption(&id)).await);
         }
-        let status = match self.scan().await {
-            None => self.inspect(None).await,
-            scanned => scanned,
-        };
+        let scanned = self.scan().await;
+        let status = self.inspect(None).await.or(scanned);
         if let Some(status) =
             status.filter(|status| status.has_data || status.contents == Some(Contents::Files))
         {

@@ -27,6 +27,9 @@ pub struct ReplicaStatus {
     /// Set after an [`Order::Inspect`], and if the container exits with files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub contents: Option<Contents>,
+    /// With [`Contents::Files`], whether all of them are temporary, as those in `/tmp` are.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub is_temporary: Option<bool>,
 }
 
 /// What a container has outside its volumes that a new container would lack. A later variant outweighs an earlier one.

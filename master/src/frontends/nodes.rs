@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use http::Response;
 use pki::Presented;
-use pki::api::{Cluster, Leave, Remove, Renew};
+use pki::api::{Cluster, Leave, Renew};
+use scheduler_core::model::operations::Discarded;
 
 use crate::frontends::http::body::{ApiError, Body};
 use crate::frontends::http::call::{Call, respond, serve};
@@ -51,8 +52,9 @@ async fn leave(
             caller::operator(call.parts),
             &pki::Peer::node(node.role, node.name.clone()),
         );
-        removal::remove(master, (term, caller), Remove { name: node.name.to_string(), force })
-            .await?;
+        // The host keeps its volumes, and is cleaned up whether or not the cluster agrees.
+        let discarded = if force { Discarded::everything() } else { Discarded::default() };
+        removal::remove(master, (term, caller), &node.name, (force, discarded)).await?;
     }
     Ok(enroll::cluster(master, &nodes::state(master))?)
 }
@@ -99,7 +101,8 @@ pub(crate) async fn administer(call: &Call<'_>) -> Result<Response<Body>, ApiErr
     serve! { call;
         NODES => administer::list(master)?,
         REMOVE_NODE(request) => {
-            removal::remove(master, (change.term, change.caller), request).await?;
+            let options = (request.force, Discarded::default());
+            removal::remove(master, (change.term, change.caller), &request.name, options).await?;
             administer::list(master)?
         },
         ROTATE_CA(request) => administer::rotate(master, change, request).await.and_then(|()| administer::list(master))?,

@@ -6,8 +6,6 @@ use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use http::{HeaderValue, Method, Response, StatusCode};
-use protocol::access::Action;
-use routes::types::StartDrain;
 use scheduler_api::{Api, Context, Error, Request, Upload};
 
 use super::{compose, marathon, webhook_urls};
@@ -16,10 +14,8 @@ use crate::frontends::http::{caller, change, leader, route};
 use crate::frontends::ui::proxy;
 use crate::quorum::leadership::LeaderStatus;
 use crate::service::builtin::{self, Changed, PendingChange, Snapshot};
-use crate::service::image_retention::Obstacle;
 use crate::service::ingress::overview::failing_requests;
 use crate::service::master::Master;
-use crate::service::operator::agents::preserve_images;
 use crate::service::secrets;
 
 const TEXT: &str = "text/plain; charset=utf-8";
@@ -129,11 +125,6 @@ async fn serve(
         return read(master, (api, request), permissions).await;
     }
     let (resolved_api, mut resolved) = api.resolve(request.clone());
-    if resolved_api == Api::Workloads
-        && let Err(error) = keep_images(master, &permissions, &resolved, &body).await
-    {
-        return Ok(respond(error.into()));
-    }
     let upload = Upload::of(&resolved).filter(|_| resolved_api == Api::Workloads);
     let pending = if let Some(upload) = upload {
         match secrets::attachment((master, term), &permissions, (upload, &resolved), body).await {
@@ -208,31 +199,6 @@ pub(super) fn respond(response: scheduler_api::Response) -> Response<Body> {
         }
     }
     response
-}
-
-/// Before a drain that removes its agent, waits until other agents have the pushed images. Only the leader knows their copies.
-async fn keep_images(
-    master: &Master,
-    permissions: &crate::auth::Permissions,
-    request: &Request,
-    body: &Bytes,
-) -> Result<(), Error> {
-    let ("POST", ["drains", agent]) = (request.method.as_str(), &request.segments()[..]) else {
-        return Ok(());
-    };
-    // The route's handler reports an invalid or unauthorized request.
-    let removes = serde_json::from_slice::<StartDrain>(body).is_ok_and(|drain| drain.mark_gone)
-        && [Action::DrainAgents, Action::MarkAgentsGone]
-            .into_iter()
-            .all(|it| permissions.check(it, None).is_ok())
-        && !request.flag("dryRun", false)?;
-    let Some(agent) = master.committed.state().find_agent(agent).filter(|_| removes) else {
-        return Ok(());
-    };
-    preserve_images(master, agent, false).await.map_err(|obstacle| match obstacle {
-        Obstacle::Lasting(cause) => Error::Conflict(cause),
-        Obstacle::Copying(cause) => Error::Unavailable(cause),
-    })
 }
 
 /// Attaches the fields of a JSON body that the journal must not have in plaintext, and returns the body to admit.

@@ -359,6 +359,7 @@ fn spawn_background(master: &Arc<Master>) -> impl Send + use<> {
         crate::service::secrets::spawn_sharing(master.clone()),
         runner.spawn(crate::service::secrets::SecretAdapter(master.clone())),
         runner.spawn(crate::service::images_adapter::ImageAdapter(master.clone())),
+        runner.spawn(crate::service::retirements::RetirementAdapter(master.clone())),
         crate::service::nodes::authority::spawn_adoption(master.clone()),
         runner.spawn(crate::service::nodes::authority::AuthorityAdapter(master.clone())),
         runner.spawn(crate::service::ingress::certificates::CertificateAdapter(master.clone())),

@@ -40,7 +40,9 @@ pub(crate) fn agents(master: &Master) -> Vec<Agent> {
             id: it.id.0,
             endpoint,
             token: token::of(session),
-            is_leaving: it.drain.is_some() || master.nodes.is_leaving(it.id),
+            is_leaving: it.drain.is_some()
+                || machines.scheduler.operations.remover_of(it).is_some()
+                || master.nodes.is_leaving(it.id),
         };
         (!description.is_apache_mesos()).then_some(agent)
     });

@@ -35,6 +35,7 @@ pub(crate) mod probes;
 pub(crate) mod proxies;
 pub(crate) mod queries;
 pub(crate) mod render;
+pub(crate) mod retirements;
 pub(crate) mod scheduler;
 pub(crate) mod secrets;
 pub(crate) mod takeover;

@@ -38,6 +38,8 @@ pub(super) fn services(revision: Revision, written_at: u64) -> [Value; 3] {
     let after = |id: &str| json!([{"service": id.rsplit('/').next(), "until": "deployed"}]);
     let mut writer = service(database(revision), Release::Good, written_at);
     writer["update"] = json!({"minimumHealthy": 0, "maximumSurge": 0});
+    // They have all their data in a group volume.
+    writer["lifecycle"] = json!({"scratch": ["/"]});
     writer["template"]["containers"][0]["healthChecks"] = json!([{
         "probe": {"command": {"shell": "ready"}},
         "interval": 2, "timeout": 1, "gracePeriod": 2, "maxFailures": 0,
@@ -47,7 +49,8 @@ pub(super) fn services(revision: Revision, written_at: u64) -> [Value; 3] {
         json!({"step": true, "restart": "never", "waitsFor": after(database(revision))});
     step["update"]["autoRollback"] = revision.rolls_back.into();
     let mut web = service(WEB, Release::Good, written_at);
-    (web["instances"], web["lifecycle"]) = (REPLICAS.into(), json!({"waitsFor": after(STEP)}));
+    web["instances"] = REPLICAS.into();
+    web["lifecycle"] = json!({"waitsFor": after(STEP), "scratch": ["/"]});
     [writer, step, web]
 }
 

@@ -14,7 +14,8 @@ const ROUTINE: [&str; 4] = ["StartJob", "SubmitJob", "RepeatRun", "StoreFile"];
 /// The platform's events that report a failure, with the fact `cause`.
 const PLATFORM_FAILURES: [&str; 2] = ["BackupFailed", "CertificateOrderFailed"];
 /// Events that only accompany the one that a client requested.
-const INCIDENTAL: [&str; 8] = [
+const INCIDENTAL: [&str; 9] = [
+    "InventoryRecorded",
     "OperationStarted",
     "OperationAdvanced",
     "RequestCompleted",
@@ -79,7 +80,7 @@ impl From<&Workload> for Object {
 impl From<&Target> for Object {
     fn from(target: &Target) -> Self {
         match target {
-            Target::Cluster => Self::Cluster,
+            Target::Cluster | Target::Node(_) => Self::Cluster,
             Target::Agent { id, .. } => Self::Host(*id),
             Target::Path(path) => Self::Workload(path.to_string()),
         }
@@ -278,7 +279,8 @@ fn of_scheduler(event: &Scheduled) -> Vec<(Object, Category)> {
 /// Returns what a scheduler event is about. Secrets and memberships belong to their namespace.
 pub(crate) fn object_of(event: &Scheduled) -> Object {
     match event {
-        Scheduled::AgentHealthChanged { agent, .. } => Object::Host(*agent),
+        Scheduled::AgentHealthChanged { agent, .. }
+        | Scheduled::InventoryRecorded { agent, .. } => Object::Host(*agent),
         Scheduled::OperationStarted { operation } => (&operation.target).into(),
         Scheduled::OperationAdvanced { target, .. } | Scheduled::OperationEnded { target, .. } => {
             target.into()

@@ -71,6 +71,7 @@ fn targeted(facts: Builder, target: &Target, names: &Names) -> Builder {
         Target::Cluster => facts,
         Target::Agent { id, .. } => facts.text("agent_id", names.agent(*id)),
         Target::Path(path) => facts.text("group", path),
+        Target::Node(name) => facts.text("name", name),
     }
 }
 
@@ -146,6 +147,9 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
             .number("number", operation.number)
             .text("type", operation.work.kind())
             .text("plan", operation.plan.digest()),
+        Event::InventoryRecorded { agent, inventory } => {
+            it.text("agent_id", names.agent(*agent)).number("count", inventory.copies.len() as u64)
+        }
         Event::OperationAdvanced { number, target, work } => targeted(it, target, names)
             .number("number", *number)
             .text("type", work.kind())

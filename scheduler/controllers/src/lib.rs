@@ -18,6 +18,7 @@ pub mod ingress;
 pub mod network;
 pub mod overuse;
 pub mod probes;
+pub mod retirements;
 pub mod secrets;
 pub mod webhooks;
 

@@ -129,8 +129,10 @@ impl State {
     /// Returns the bytes that follow the cluster's frames in a snapshot.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
-        let has_records =
-            !self.faults.is_empty() || !self.platform.is_empty() || !self.operations.is_empty();
+        let has_records = !self.faults.is_empty()
+            || !self.platform.is_empty()
+            || !self.operations.is_empty()
+            || !self.inventories.is_empty();
         if !self.is_unused() || has_records {
             write(&mut bytes, self);
         }

@@ -59,6 +59,8 @@ operator POST   /deployments/$deployment/cancel
 operator POST   /deployments/$deployment/rollback
 member   GET    /drains/$agent
 admin    POST   /drains/$agent {"stopServices": true}
+admin    POST   /agent-retirements/unknown {}
+admin    POST   /node-retirements/unknown {}
 member   GET    /operations?all=true
 absent   GET    /operations/999
 viewer   GET    /operations/zebra/site@1

@@ -16,7 +16,7 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "agent/shim",
         "allocator huge_pages lease output_archive cgroups container executable memory_directory runtime_directory channel \
-         progress_file inherited counters meter recording values switchboard slot exec_in_container fork_server supervisor entry",
+         progress_file inherited counters meter recording results values switchboard slot exec_in_container fork_server supervisor entry",
     ),
     ("common/samples", "api recommendation frame table segments store"),
     ("statemachine", "types model allocator events commands codec invariants api"),

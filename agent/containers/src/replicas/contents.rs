@@ -18,6 +18,10 @@ const DISPOSABLE_NAMES: [&str; 3] = ["__pycache__", ".cache", ".npm"];
 /// Entrypoints fill these directories in every new container, within [`SETUP_TIME`].
 const SETUP_PATHS: [&str; 2] = ["/etc", "/tmp"];
 const SETUP_TIME: Duration = Duration::from_secs(15);
+/// Temporary files, by the name of a directory above them and by their extension. They keep a container in place only if no
+/// operator has requested its move.
+const TEMPORARY_DIRECTORIES: [&str; 5] = ["tmp", "temp", "cache", "log", "logs"];
+const TEMPORARY_EXTENSIONS: [&str; 4] = ["tmp", "log", "lock", "pyc"];
 /// A layer with more entries counts as having data.
 const ENTRIES_MAX: usize = 10_000;
 
@@ -32,20 +36,30 @@ impl Replicas {
         let record = self.used_by(container_id)?;
         let (changes, created_at) =
             image_root::kept_changes(&layer(&self.work_dir, &record.launch))?;
-        let contents = match (find_data(&record, &changes, created_at), pid) {
-            (Ok(None), Some(pid)) if listens(pid).ok()? => Contents::Listener,
-            (Ok(None), _) => Contents::Empty,
-            (Ok(Some(file)), _) => {
-                tracing::info!(container_id, ?file, "the container has data outside its volumes");
-                Contents::Files
-            }
-            (Err(error), _) => {
-                tracing::warn!(container_id, %error, "cannot scan the writable layer");
-                Contents::Files
-            }
-        };
+        let scan = |skips: fn(&Path) -> bool| find_data(&record, &changes, created_at, skips);
+        let (contents, is_temporary) =
+            match (scan(|path| is_disposable(path) || is_temporary(path)), pid) {
+                (Ok(None), _) if !matches!(scan(is_disposable), Ok(None)) => {
+                    (Contents::Files, Some(true))
+                }
+                (Ok(None), Some(pid)) if listens(pid).ok()? => (Contents::Listener, None),
+                (Ok(None), _) => (Contents::Empty, None),
+                (Ok(Some(file)), _) => {
+                    tracing::info!(
+                        container_id,
+                        ?file,
+                        "the container has data outside its volumes"
+                    );
+                    (Contents::Files, None)
+                }
+                (Err(error), _) => {
+                    tracing::warn!(container_id, %error, "cannot scan the writable layer");
+                    (Contents::Files, None)
+                }
+            };
         Some(ReplicaStatus {
             contents: Some(contents),
+            is_temporary,
             has_volumes: !record.baselines.is_empty(),
             ..record.launch.status
         })
@@ -60,11 +74,20 @@ fn is_disposable(path: &Path) -> bool {
         || path.extension().is_some_and(|extension| extension == "pid")
 }
 
+fn is_temporary(path: &Path) -> bool {
+    let is_among = |names: &[&str], part: Option<&std::ffi::OsStr>| {
+        part.and_then(|part| part.to_str()).is_some_and(|part| names.contains(&part))
+    };
+    is_among(&TEMPORARY_DIRECTORIES, path.file_name())
+        || is_among(&TEMPORARY_EXTENSIONS, path.extension())
+}
+
 /// Returns the path in the container of a file with data. Empty files are mount points or locks.
 fn find_data(
     record: &Record,
     changes: &Path,
     created_at: SystemTime,
+    skips: fn(&Path) -> bool,
 ) -> io::Result<Option<PathBuf>> {
     let (mut pending, mut visited) = (vec![(changes.to_owned(), PathBuf::from("/"))], 0);
     while let Some((directory, parent)) = pending.pop() {
@@ -75,7 +98,7 @@ fn find_data(
             if visited > ENTRIES_MAX {
                 return Ok(Some(path));
             }
-            let counts = !is_disposable(&path) && !record.is_scratch(&path);
+            let counts = !skips(&path) && !record.is_scratch(&path);
             let Some(metadata) = optional(entry.metadata())?.filter(|_| counts) else { continue };
             let is_setup = SETUP_PATHS.iter().any(|setup| path.starts_with(setup))
                 && metadata.modified()? <= created_at + SETUP_TIME;
@@ -137,10 +160,31 @@ mod tests {
                 [now + SETUP_TIME, SystemTime::UNIX_EPOCH].into_iter().zip(expected)
             {
                 assert_eq!(
-                    find_data(&record, layer.path(), created_at)?,
+                    find_data(&record, layer.path(), created_at, is_disposable)?,
                     is_data.then(|| Path::new("/").join(file))
                 );
             }
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn temporary_files_are_found_by_their_directory_or_extension() -> io::Result<()> {
+        for (file, is_data) in [
+            ("tmp/upload", false),
+            ("var/tmp/a/b", false),
+            ("app/tmp/cache/page", false),
+            ("app/server.log", false),
+            ("srv/photo.jpg", true),
+            ("app/templates/page", true),
+        ] {
+            let layer = tempfile::tempdir()?;
+            let path = layer.path().join(file);
+            fs::create_dir_all(path.with_file_name(""))?;
+            fs::write(path, "x")?;
+            let found =
+                find_data(&Record::default(), layer.path(), SystemTime::UNIX_EPOCH, is_temporary)?;
+            assert_eq!(found.is_some(), is_data, "{file}");
         }
         Ok(())
     }

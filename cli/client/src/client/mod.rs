@@ -48,7 +48,7 @@ pub use leader::Leader;
 pub(crate) use login::discover;
 pub use login::refresh_context;
 pub use operator::OperatorError;
-pub(crate) use operator::{Undecided, has_no_leader, is_unavailable, is_undecided};
+pub(crate) use operator::{Undecided, has_no_leader, is_undecided};
 pub(crate) use pinning::{ca_hash, explain_trust, fetch_ca};
 pub use relay::listen_address;
 pub(crate) use relay::{AgentRoute, AgentTarget, RouteError};

@@ -59,11 +59,6 @@ pub(crate) fn is_undecided(error: &anyhow::Error) -> bool {
         || matches!(of_held, Some(HeldError::Leader(LeaderError::Undecided(_))))
 }
 
-/// Returns whether an error means that the masters kept responding with 503.
-pub(crate) fn is_unavailable(error: &anyhow::Error) -> bool {
-    matches!(error.downcast_ref(), Some(OperatorError::Leader(LeaderError::NoLeader(..))))
-}
-
 impl Leader {
     /// Sends a read-only operator call without arguments.
     pub async fn operate(&self, kind: Type) -> Result<Response, OperatorError> {

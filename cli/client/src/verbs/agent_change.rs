@@ -6,12 +6,13 @@ use std::process::ExitCode;
 use anyhow::{Context, ensure};
 use clap::Args;
 use protocol::v1::master::Call;
-use protocol::v1::master::call::{DeactivateAgent, MarkAgentGone, ReactivateAgent, Type};
+use protocol::v1::master::call::{DeactivateAgent, ReactivateAgent, Type};
+use routes::types::StartRetirement;
 use serde::Serialize;
 
 use super::agent_show::active_tasks;
-use super::image_copies::await_copies;
-use super::{Masters, block_on, resolve_agents};
+use super::discard::Discard;
+use super::{Masters, block_on, operation, resolve_agents};
 use crate::client::Leader;
 use crate::say::say;
 
@@ -37,13 +38,19 @@ pub(crate) struct Gone {
     /// Skip the confirmation that is required when stdin is a terminal
     #[arg(long, short)]
     yes: bool,
+
+    #[command(flatten)]
+    discard: Discard,
+
+    /// Check the removal and print its plan, and change nothing
+    #[arg(long, conflicts_with = "json")]
+    dry_run: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum AgentAction {
     Deactivate,
     Reactivate,
-    Gone,
 }
 
 /// The agent's resulting state.
@@ -64,15 +71,13 @@ impl Change {
         let (r#type, state) = match action {
             AgentAction::Deactivate => (Type::DeactivateAgent, "DEACTIVATED"),
             AgentAction::Reactivate => (Type::ReactivateAgent, "ACTIVE"),
-            AgentAction::Gone => (Type::MarkAgentGone, "GONE"),
         };
         let mut call = Call { r#type: Some(r#type.into()), ..Call::default() };
         match action {
             AgentAction::Deactivate => call.deactivate_agent = Some(DeactivateAgent { agent_id }),
             AgentAction::Reactivate => call.reactivate_agent = Some(ReactivateAgent { agent_id }),
-            AgentAction::Gone => call.mark_agent_gone = Some(MarkAgentGone { agent_id }),
         }
-        block_on(await_copies(&leader, async || Ok(leader.change(&call).await?)))
+        block_on(async { anyhow::Ok(leader.change(&call).await?) })
             .with_context(|| format!("cannot update agent {}", self.agent_id))?;
         self.print(state)
     }
@@ -95,8 +100,8 @@ impl Change {
 
 impl Gone {
     pub(super) fn run(mut self) -> anyhow::Result<ExitCode> {
-        if !self.yes && io::stdin().is_terminal() {
-            let (leader, id) = (self.change.leader()?, &self.change.agent_id);
+        let (leader, id) = (self.change.leader()?, &self.change.agent_id);
+        if !(self.yes || self.dry_run) && io::stdin().is_terminal() {
             let count = block_on(active_tasks(&leader, id))?.len();
             say(&format!(
                 "agent {id} has {count} active task(s). Remove it and its tasks permanently? [y/N]"
@@ -105,6 +110,15 @@ impl Gone {
             io::stdin().read_line(&mut reply)?;
             ensure!(matches!(reply.trim(), "y" | "Y" | "yes"), "cancelled");
         }
-        self.change.run(AgentAction::Gone)
+        let request = StartRetirement { force: true, discard: self.discard.names };
+        let submission = routes::RETIRE_AGENT.at(id).with(&request);
+        let removal = async {
+            if self.dry_run {
+                return operation::dry_run(&leader, submission).await.map(|()| ExitCode::SUCCESS);
+            }
+            operation::follow(&leader, &leader.call(submission).await?.operation, None).await?;
+            self.change.print("GONE")
+        };
+        block_on(removal).with_context(|| format!("cannot remove agent {id}"))
     }
 }

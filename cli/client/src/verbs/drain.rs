@@ -8,7 +8,7 @@ use clap::Args;
 use routes::types::StartDrain;
 
 use super::agent_change::{AgentAction, Change};
-use super::image_copies::await_copies;
+use super::discard::Discard;
 use super::{Masters, block_on, operation};
 
 /// The stage in which the volumes have moved, and the agent's tasks are leaving.
@@ -33,6 +33,9 @@ pub(crate) struct AgentDrain {
     #[arg(long)]
     mark_gone: bool,
 
+    #[command(flatten)]
+    discard: Discard,
+
     /// Wait until the agent is drained, and report what it waits for. Moves of volumes are always awaited
     #[arg(long)]
     wait: bool,
@@ -42,14 +45,14 @@ pub(crate) struct AgentDrain {
     dry_run: bool,
 
     /// Cancel the drain and resume offers; kills already sent are not undone
-    #[arg(long, conflicts_with_all = ["stop_services", "max_grace_period", "mark_gone", "wait"])]
+    #[arg(long, conflicts_with_all = ["stop_services", "max_grace_period", "mark_gone", "wait", "names"])]
     cancel: bool,
 }
 
 /// Move a host's volumes to other hosts, one service at a time, and then drain its agent
 ///
 /// It is rejected unless every volume can move and the services fit on other hosts. Each service is down only for the copy of its
-/// latest changes. To use the host again, run `mesolith agent reactivate`.
+/// latest changes. A container with files outside its volumes delays the drain, unless --discard names its service.
 #[derive(Debug, Args)]
 pub(crate) struct NodeDrain {
     /// The node's name, which is its agent's hostname
@@ -62,6 +65,13 @@ pub(crate) struct NodeDrain {
     /// Check the drain and print its plan, and change nothing
     #[arg(long, conflicts_with = "wait")]
     dry_run: bool,
+
+    /// Cancel the drain, and use the host again. What has already moved stays on its new host
+    #[arg(long, conflicts_with_all = ["wait", "dry_run", "names"])]
+    cancel: bool,
+
+    #[command(flatten)]
+    discard: Discard,
 
     #[command(flatten)]
     masters: Masters,
@@ -78,33 +88,38 @@ impl AgentDrain {
             leave_no_volume: false,
             max_grace_period_ms: self.max_grace_period.map(milliseconds),
             mark_gone: self.mark_gone,
+            discard: self.discard.names,
         };
         let context = format!("cannot drain agent {}", self.change.agent_id);
-        drain(self.change, request, (self.wait, self.dry_run)).context(context)
+        drain(self.change, &request, (self.wait, self.dry_run)).context(context)
     }
 }
 
 impl NodeDrain {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
-        let request = StartDrain { leave_no_volume: true, ..StartDrain::default() };
+        if self.cancel {
+            return Change::new(self.masters, self.name).run(AgentAction::Reactivate);
+        }
+        let discard = self.discard.names;
+        let request = StartDrain { leave_no_volume: true, discard, ..StartDrain::default() };
         let context = format!("cannot drain node '{}'", self.name);
-        drain(Change::new(self.masters, self.name), request, (self.wait, self.dry_run))
+        drain(Change::new(self.masters, self.name), &request, (self.wait, self.dry_run))
             .context(context)
     }
 }
 
 fn drain(
     mut change: Change,
-    request: StartDrain,
+    request: &StartDrain,
     (waits, is_dry_run): (bool, bool),
 ) -> anyhow::Result<ExitCode> {
     let leader = change.leader()?;
-    let submission = || routes::START_DRAIN.at(&change.agent_id).with(&request);
+    let submission = || routes::START_DRAIN.at(&change.agent_id).with(request);
     block_on(async {
         if is_dry_run {
             return operation::dry_run(&leader, submission()).await.map(|()| ExitCode::SUCCESS);
         }
-        let id = await_copies(&leader, async || leader.call(submission()).await).await?.operation;
+        let id = leader.call(submission()).await?.operation;
         operation::follow(&leader, &id, (!waits).then_some(DRAINING)).await?;
         change.print(match (waits, request.mark_gone) {
             (false, _) => "DRAINING",

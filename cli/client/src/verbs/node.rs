@@ -7,15 +7,17 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::{Args, Subcommand};
-use pki::api::{NewToken, NodeInfo, Nodes, Remove, Revoke, Rotate, TokenInfo};
+use pki::api::{NewToken, NodeInfo, Nodes, Revoke, Rotate, TokenInfo};
+use routes::types::StartRetirement;
 use tokio::time::{Instant, sleep};
 
 use super::connection::{Masters, block_on};
 use super::details::time_ms;
-use super::image_copies::await_copies;
+use super::discard::Discard;
 use super::node_add::{Add, RoleFlag};
 use super::node_inspect::Inspect;
 use super::node_upgrade::Upgrade;
+use super::operation;
 use crate::client::Leader;
 use crate::host::{HostCommand, RunOnHost, WORK_DIR};
 use crate::say::say;
@@ -47,9 +49,14 @@ enum Action {
     Remove {
         /// The node's name
         name: String,
-        /// Remove it although it has tasks or persistent volumes, which are lost
+        /// Remove it although it has tasks or pushed images. If its agent is out of contact, also give up all its data
         #[arg(long)]
         force: bool,
+        #[command(flatten)]
+        discard: Discard,
+        /// Check the removal and print its plan, and change nothing
+        #[arg(long)]
+        dry_run: bool,
         #[command(flatten)]
         masters: Masters,
     },
@@ -131,8 +138,9 @@ impl Node {
             Action::Drain(drain) => return drain.run(),
             Action::List(output) => block_on(list(&output)).context("cannot list the nodes")?,
             Action::Inspect(inspect) => block_on(inspect.run())?,
-            Action::Remove { name, force, masters } => {
-                let removal = remove(masters.leader(), Remove { name: name.clone(), force });
+            Action::Remove { name, force, discard, dry_run, masters } => {
+                let request = StartRetirement { force, discard: discard.names };
+                let removal = remove(masters.leader(), &name, request, dry_run);
                 block_on(removal).with_context(|| format!("cannot remove node '{name}'"))?;
             }
             Action::Token(token) => block_on(token.run())?,
@@ -207,16 +215,20 @@ async fn list(output: &Output) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn remove(leader: Leader, request: Remove) -> anyhow::Result<()> {
+async fn remove(
+    leader: Leader,
+    name: &str,
+    request: StartRetirement,
+    is_dry_run: bool,
+) -> anyhow::Result<()> {
+    let submission = routes::RETIRE_NODE.at(name).with(&request);
+    if is_dry_run {
+        return operation::dry_run(&leader, submission).await;
+    }
     let before = leader.call(routes::NODES).await?;
-    let after =
-        await_copies(&leader, async || leader.call(routes::REMOVE_NODE.with(&request)).await)
-            .await?;
-    say(&format!(
-        "removed node '{}'; to clean up its host, run `mesolith leave` there",
-        request.name
-    ));
-    if after.ca_generation > before.ca_generation {
+    operation::follow(&leader, &leader.call(submission).await?.operation, None).await?;
+    say(&format!("removed node '{name}'; to clean up its host, run `mesolith leave` there"));
+    if before.nodes.iter().any(|node| node.name == name && node.role == pki::Role::Master) {
         say(
             "a master knows the CA's key, so the CA has been rotated and all join tokens are revoked",
         );

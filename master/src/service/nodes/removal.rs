@@ -1,56 +1,105 @@
-//! Removes nodes. The caller is authorized.
+//! Serves the requests that return only once their node is removed. The caller is authorized.
+
+use std::time::Duration;
 
 use journal::MemberStatus;
-use pki::api::Remove;
 use platform_state::nodes::{self, Command, Node};
-use statemachine::agent::{Agent, MarkGone};
+use scheduler_api::Transaction as _;
+use scheduler_core::model::Reply;
+use scheduler_core::model::operations::{
+    Discarded, RetiredHost, Retirement, Submission, Target, Verdict, Work,
+};
+use scheduler_core::services::{self, Rejection};
+use statemachine::agent::MarkGone;
+use statemachine::cluster::FeatureLevel;
+use tokio::time::{Instant, sleep};
 
 use super::administer::{member, next_authority};
 use super::{decide, state, unavailable};
 use crate::leader::Caller;
-use crate::service::image_retention::{Obstacle, keep_images};
+use crate::quorum::leadership::LeaderStatus;
+use crate::service::builtin::Snapshot;
+use crate::service::image_retention::keep_images;
 use crate::service::master::Master;
 use crate::service::operator::OperatorError;
 
-/// Takes a node's master out of the quorum, locks the node out, and marks its agent gone.
+/// How long one request waits for the verdict, and how often it checks. Its repetition joins the operation.
+const VERDICT_WAIT: Duration = Duration::from_secs(10);
+const VERDICT_POLL: Duration = Duration::from_millis(20);
+/// How long after the removal of a node a repetition of its request succeeds.
+const REPETITION_MS: u64 = 60_000;
+
+fn rejected(rejection: &Rejection) -> OperatorError {
+    match rejection {
+        Rejection::NotFound(_) => OperatorError::NotFound(rejection.to_string()),
+        _ => OperatorError::Invalid(rejection.to_string()),
+    }
+}
+
+fn was_just_removed(master: &Master, name: &str) -> bool {
+    let machines = master.committed.machines();
+    let mut ended = machines.scheduler.operations.ended.iter();
+    machines.scheduler.platform.nodes.node(name).is_none()
+        && ended.any(|operation| {
+            matches!(&operation.target, Target::Node(own) if **own == *name)
+                && operation.verdict == Some(Verdict::Succeeded)
+                && master.now() < operation.since.after_ms(REPETITION_MS)
+        })
+}
+
+/// Starts the retirement of a node, and waits for its verdict.
 pub(crate) async fn remove(
     master: &Master,
     (term, caller): (u64, Caller),
-    Remove { name, force }: Remove,
+    name: &str,
+    (force, discarded): (bool, Discarded),
 ) -> Result<(), OperatorError> {
-    let state = state(master);
-    let node = state
-        .node(&name)
-        .ok_or_else(|| OperatorError::NotFound(format!("node '{name}' does not exist")))?;
-    let agents = || {
-        let cluster = master.committed.state();
-        cluster
-            .agents
-            .values()
-            .filter(|it| *it.description.hostname == *name)
-            .cloned()
-            .collect::<Vec<_>>()
-    };
-    if !force {
-        agents().iter().try_for_each(|agent| check_empty(&name, agent))?;
-        for agent in agents() {
-            keep_images(master, &agent).await.map_err(|obstacle| match obstacle {
-                Obstacle::Lasting(cause) => OperatorError::Invalid(format!(
-                    "{cause}, or pass --force and push the images again"
-                )),
-                Obstacle::Copying(cause) => unavailable(cause),
-            })?;
+    let retirement = Retirement::new(RetiredHost::Node(name.into()), force, discarded);
+    let level = master.committed.state().cluster.feature_level;
+    if level < FeatureLevel::SAFE_DEFAULTS {
+        return remove_during_upgrade(master, (term, caller), name, &retirement).await;
+    } else if was_just_removed(master, name) {
+        return Ok(());
+    }
+    let submission = Submission { work: Work::Retirement(retirement), digest: None };
+    let command = services::Command::StartOperation(Box::new(submission));
+    let decided = master.inbox.transact(term, 0, caller, move |own| own.decide(&command)).await;
+    let reply = decided.map_err(|_| OperatorError::LeadershipLost)?;
+    let Reply::Operation(number) = reply.map_err(|cause| rejected(&cause))? else { return Ok(()) };
+    let deadline = Instant::now() + VERDICT_WAIT;
+    loop {
+        let operation = master.committed.machines().scheduler.operations.get(number).cloned();
+        if let Some(verdict) = operation.and_then(|own| own.verdict.clone()) {
+            return verdict.cause().map_or(Ok(()), |cause| Err(OperatorError::Invalid(cause)));
         }
+        let is_leader = matches!(master.leadership.now(), LeaderStatus::Leading(_));
+        if Instant::now() >= deadline || !is_leader {
+            return Err(unavailable(format!("operation {number} is removing the node; retry")));
+        }
+        sleep(VERDICT_POLL).await;
     }
-    let mut next = None;
-    if node.role == nodes::Role::Master {
-        leave_quorum(master, &name, node).await?;
-        next = Some(next_authority(master, term, None).await?);
+}
+
+/// Takes the steps of a retirement at once, below the feature level of operations.
+async fn remove_during_upgrade(
+    master: &Master,
+    (term, caller): (u64, Caller),
+    name: &str,
+    retirement: &Retirement,
+) -> Result<(), OperatorError> {
+    let agents: Vec<_> = {
+        let snapshot = Snapshot::latest(master);
+        let view = snapshot.view();
+        retirement.check(&snapshot.machines.scheduler, view).map_err(|cause| rejected(&cause))?;
+        view.cluster.agents.values().filter(|own| retirement.host.includes(own)).cloned().collect()
+    };
+    for agent in agents.iter().filter(|_| retirement.keeps_images()) {
+        keep_images(master, agent).await?;
     }
-    let command = Command::RemoveNode { name: name.as_str().into(), next };
-    decide(master, term, caller.clone(), command).await?;
-    master.nodes.remove(&name);
-    for agent in agents() {
+    let next = retire_master(master, term, name).await?;
+    decide(master, term, caller.clone(), Command::RemoveNode { name: name.into(), next }).await?;
+    master.nodes.remove(name);
+    for agent in agents {
         // An agent that has left in the meantime is rejected, which is no error.
         let gone = master.execute(term, MarkGone { agent: agent.id }, 0, caller.clone());
         let _ = gone.await.map_err(|_| OperatorError::LeadershipLost)?;
@@ -58,20 +107,18 @@ pub(crate) async fn remove(
     Ok(())
 }
 
-fn check_empty(name: &str, agent: &Agent) -> Result<(), OperatorError> {
-    let (tasks, volumes) =
-        (agent.tasks.len(), agent.total.iter().filter(|it| it.volume_id().is_some()).count());
-    if tasks + volumes == 0 {
-        return Ok(());
-    }
-    let remedy = if agent.connection.is_connected() {
-        format!("run `mesolith node drain --wait {name}` first")
-    } else {
-        "its agent is disconnected and cannot be drained; start it".to_owned()
+/// Takes the master of a node out of the quorum, if it has one, and returns the CA that replaces the one whose key it knows.
+pub(crate) async fn retire_master(
+    master: &Master,
+    term: u64,
+    name: &str,
+) -> Result<Option<nodes::Authority>, OperatorError> {
+    let state = state(master);
+    let Some(node) = state.node(name).filter(|node| node.role == nodes::Role::Master) else {
+        return Ok(None);
     };
-    Err(OperatorError::Invalid(format!(
-        "node '{name}' has {tasks} tasks and {volumes} persistent volumes; {remedy}, or pass --force to lose them"
-    )))
+    leave_quorum(master, name, node).await?;
+    next_authority(master, term, None).await.map(Some)
 }
 
 pub(super) async fn leave_quorum(

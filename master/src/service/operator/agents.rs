@@ -6,12 +6,14 @@ use protocol::v1::master::call::Type;
 use protocol::v1::master::{Call, call};
 use scheduler_api::Transaction as _;
 use scheduler_core::model::operations::{DrainStage, Id};
+use scheduler_core::operations::check_mesos_removal;
 use scheduler_core::services;
 use statemachine::agent::{Deactivate, DrainAgent, MarkGone, Reactivate};
 use statemachine::{AgentId, Command, Rejection};
 
 use super::{Change, OperatorError};
-use crate::service::image_retention::{Obstacle, keep_images};
+use crate::service::builtin::Snapshot;
+use crate::service::image_retention::keep_images;
 use crate::service::master::Master;
 
 /// Authorizes and executes a call on one agent.
@@ -42,10 +44,7 @@ pub(crate) async fn execute(
     let agent = master.committed.state().find_agent(&name).ok_or_else(|| unknown(&name))?;
     let command = command(agent, &call).map_err(OperatorError::Invalid)?;
     if removes {
-        preserve_images(master, agent, is_gone).await.map_err(|obstacle| match obstacle {
-            Obstacle::Lasting(cause) => OperatorError::Invalid(cause),
-            Obstacle::Copying(cause) => OperatorError::Unavailable(cause),
-        })?;
+        preserve(master, change, agent, is_gone).await?;
     }
     if call.r#type() == Type::ReactivateAgent && cancel_moves(master, change, agent).await? {
         return Ok(());
@@ -76,12 +75,14 @@ async fn cancel_moves(
     cancel.await.map_err(|_| OperatorError::LeadershipLost)
 }
 
-/// Waits until other agents have an agent's pushed images. A host that has failed can always be marked gone.
-pub(crate) async fn preserve_images(
+/// Waits until other agents have an agent's pushed images, and rejects the loss of other data. A host that has failed can
+/// always be marked gone.
+async fn preserve(
     master: &Master,
+    change: &Change,
     id: AgentId,
     is_gone: bool,
-) -> Result<(), Obstacle> {
+) -> Result<(), OperatorError> {
     let Some(agent) = master.committed.state().agents.get(&id).cloned() else { return Ok(()) };
     let has_failed = !agent.connection.is_connected() || master.feed.silent.borrow().contains(&id);
     // Clients repeat a drain to find out whether it has ended.
@@ -89,12 +90,20 @@ pub(crate) async fn preserve_images(
     if (is_gone && has_failed) || (!is_gone && is_repeated) {
         return Ok(());
     }
-    keep_images(master, &agent).await.map_err(|obstacle| match obstacle {
-        Obstacle::Lasting(cause) => Obstacle::Lasting(format!(
-            "{cause}. To lose the images instead, stop the agent and run `mesolith agent gone`"
-        )),
-        copying @ Obstacle::Copying(_) => copying,
-    })
+    let check = || {
+        let snapshot = Snapshot::latest(master);
+        let context = snapshot.context(master, &change.permissions);
+        check_mesos_removal(context.state, context.view, id, !is_gone).map_err(|cause| {
+            OperatorError::Invalid(if context.may_view_all() {
+                cause.to_string()
+            } else {
+                "the host has the only copy of data of services or jobs; an administrator can list it".to_owned()
+            })
+        })
+    };
+    check()?;
+    keep_images(master, &agent).await?;
+    check()
 }
 
 /// Returns the agent id in a call, or an empty string.

@@ -41,7 +41,7 @@ variants!(replica::Order => ReplicaOrder in replica_order {
     Inspect { framework, task },
 });
 fields!(replica::ReplicaLaunch => ReplicaLaunch { status, role, volume, scratch });
-fields!(replica::ReplicaStatus => ReplicaStatus { id, number, container, has_data, has_volumes } local contents);
+fields!(replica::ReplicaStatus => ReplicaStatus { id, number, container, has_data, has_volumes } local contents, is_temporary);
 fields!(replica::Unclaimed => Unclaimed { volumes });
 
 fields!(volume::Advance => VolumeAdvance { record, required });

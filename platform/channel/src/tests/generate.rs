@@ -156,6 +156,7 @@ impl Generator {
             has_data: self.flag(),
             has_volumes: self.flag(),
             contents: None,
+            is_temporary: None,
         };
         replica::ReplicaLaunch {
             status,

@@ -162,6 +162,9 @@ codes! {
     RUNNING_JOB = "running-job", "operation", Viewers, Plan, Warning, Requested;
     TRANSFER = "transfer", "operation", Viewers, Plan, Warning, Requested;
     BACKUP = "backup", "operation", Viewers, Plan, Warning, Requested;
+    IMAGE_COPIES = "image-copies", "operation", Viewers, Plan, Warning, Requested;
+    CONTAINER_DATA = "container-data", "operation", Viewers, Plan, Warning, Requested;
+    QUORUM_CHANGE = "quorum-change", "operation", Viewers, Plan, Warning, Requested;
     ACKNOWLEDGEMENT = "acknowledgement", "operation", Viewers, Plan, Warning, Requested;
 }
 

@@ -104,13 +104,14 @@ impl Agent {
         let Some(launch) = own.or(adoption) else { return };
         let mut status = launch.status.clone();
         // Only replicas without volumes move, so the metered plans have none.
-        if !env.is_metered && env.rng.chance(WRITE_PERMILLE) {
+        let may_write = !env.is_metered && launch.scratch.is_empty();
+        if may_write && env.rng.chance(WRITE_PERMILLE) {
             env.oracle.workloads.data.wrote_to_replica(&status.id);
             self.written_replicas.insert(status.id.clone(), launch);
         }
         status.has_data |= self.written_replicas.contains_key(&status.id);
         // The others stand for containers with only scratch volumes.
-        status.has_volumes = status.has_data || !env.is_metered && status.container % 2 == 0;
+        status.has_volumes = status.has_data || may_write && status.container % 2 == 0;
         if status.has_volumes && !status.has_data && !is_asked {
             self.inputs.push_back(Input::Replica(executor, id.to_owned(), status, true));
         } else if status.has_data || is_asked {

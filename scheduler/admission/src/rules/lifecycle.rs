@@ -34,7 +34,9 @@ pub(crate) fn check_lifecycle(
     if *keeps_containers && template.pod.is_some() {
         error("lifecycle/keepsContainers", "is not supported in a pod");
     }
-    if !keeps_containers && (*stopped || !scratch.is_empty() || homes.is_some()) {
+    let is_docker = template.pod.is_none()
+        && template.containers.iter().all(scheduler_core::template::Container::is_docker);
+    if !keeps_containers && (*stopped || !(scratch.is_empty() || is_docker) || homes.is_some()) {
         error("lifecycle/keepsContainers", "is required by scratch, homes and stopped");
     }
     if homes

@@ -10,7 +10,7 @@ use scheduler_core::model::operations::{self as model, DrainOptions, Effect, Sub
 use scheduler_core::operations::{admit, draining_waits, waits};
 use statemachine::AgentId;
 
-use super::{Route, operations};
+use super::{Route, operations, retirements};
 use crate::views::operations as views;
 use crate::views::services::code_and_text;
 
@@ -45,9 +45,17 @@ fn start(
         max_grace_ns: body.max_grace_period_ms.map(nanoseconds).transpose()?,
         mark_gone: body.mark_gone,
     };
-    let work = Work::Drain(model::Drain::new(find(context, agent)?, options));
-    // The ACL of drains allows no move of volumes, and does not show the services that a rejection names.
-    if !options.stops_services
+    let StartDrain { discard, .. } = body;
+    let discarded = retirements::discarded(&discard)?;
+    let work = Work::Drain(model::Drain {
+        discarded,
+        ..model::Drain::new(find(context, agent)?, options)
+    });
+    if !discard.is_empty() && !options.mark_gone {
+        check_administrator(rights).map_err(Error::Forbidden)?;
+    }
+    // The ACL of drains allows no move of volumes, and does not show the services and data that a rejection names.
+    if (!options.stops_services || options.mark_gone)
         && let Err(denial) = check_administrator(rights)
     {
         let submission = Submission { work: work.clone(), digest: None };

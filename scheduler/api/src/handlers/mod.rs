@@ -16,6 +16,7 @@ pub(crate) mod projects;
 mod releases;
 mod removals;
 pub mod restores;
+mod retirements;
 mod route;
 mod runs;
 pub(crate) mod secrets;
@@ -45,6 +46,7 @@ pub(crate) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
         volumes::routes,
         deployments::routes,
         drains::routes,
+        retirements::routes,
         operations::routes,
         runs::routes,
         jobs::routes,

@@ -90,6 +90,10 @@ fn cancel(context: Context<'_>, id: &str) -> Result<Intent, Error> {
                 operation.author.is_some() && operation.author.as_deref() == rights.principal();
             match &operation.target {
                 Target::Cluster => check_administrator(rights),
+                Target::Node(_) => rights.check(Action::ChangeQuorum, None),
+                Target::Agent { .. } if matches!(operation.work, Work::Retirement(_)) => {
+                    rights.check(Action::MarkAgentsGone, None)
+                }
                 Target::Agent { .. } => rights.check(Action::ReactivateAgents, None),
                 Target::Path(path) if is_author && context.authorize_path(path).is_ok() => Ok(()),
                 Target::Path(path) => check_change_path(rights, path.as_str()),

@@ -35,14 +35,12 @@ fn without_origin(body: Value) -> Client {
 }
 
 #[test]
-fn a_grace_period_does_not_make_a_typed_service_keep_its_containers() {
+fn a_grace_period_does_not_turn_a_typed_service_into_one_of_compose() {
     for route in ["PUT services", "PUT groups/shop"] {
         for mut client in [Client::new(Api::Workloads), without_origin(web(None))] {
             client.apply(route, web(Some(5)));
-            assert!(
-                !stored(&client).needs_replicas() && !stored(&client).current.spec.is_compose(),
-                "{route}"
-            );
+            let spec = &stored(&client).current.spec;
+            assert!(!spec.lifecycle.keeps_containers && !spec.is_compose(), "{route}");
         }
     }
 }
@@ -51,7 +49,7 @@ fn a_grace_period_does_not_make_a_typed_service_keep_its_containers() {
 fn a_project_without_an_origin_keeps_its_containers() {
     let mut client = without_origin(web(Some(5)));
     client.apply("PUT groups/shop", web(Some(6)));
-    assert!(stored(&client).needs_replicas());
+    assert!(stored(&client).needs_replicas() && stored(&client).current.spec.is_compose());
 }
 
 #[test]

@@ -25,7 +25,10 @@ pub(crate) fn may_view(context: Context<'_>, operation: &Operation) -> bool {
     is_administrator(rights)
         || match &operation.target {
             Target::Cluster => false,
-            Target::Agent { .. } => rights.may_any(Action::DrainAgents),
+            Target::Agent { .. } => {
+                rights.may_any(Action::DrainAgents) || rights.may_any(Action::MarkAgentsGone)
+            }
+            Target::Node(_) => rights.may_any(Action::ChangeQuorum),
             Target::Path(path) => {
                 let namespace = prefix_of(path.as_str());
                 let is_author =
@@ -97,7 +100,7 @@ fn wait(context: Context<'_>, wait: &Wait) -> Option<OperationWait> {
 pub(crate) fn summary(context: Context<'_>, operation: &Operation) -> types::Operation {
     let verdict = operation.verdict.as_ref();
     // The failure of a drain can name any service on its agent.
-    let is_confidential = matches!(operation.target, Target::Agent { .. })
+    let is_confidential = matches!(operation.target, Target::Agent { .. } | Target::Node(_))
         && matches!(verdict, Some(Verdict::Failed(_)))
         && !context.may_view_all();
     types::Operation {
@@ -127,6 +130,7 @@ pub(crate) fn operation(context: Context<'_>, operation: &Operation) -> types::O
         Done::Moved { volume, .. } | Done::Saved { volume } => may_view_volume(context, volume),
         Done::Deleted(effect) => may_view_effect(context, effect),
         Done::ClusterSaved => true,
+        Done::ContainerKept(id) => may_view_workload(context, &Workload::Service(id.clone())),
     });
     types::Operation {
         plan: Some(plan(context, &operation.plan)),

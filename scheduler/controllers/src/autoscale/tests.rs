@@ -140,6 +140,8 @@ fn data_in_an_anonymous_volume_prevents_scaling_down() {
         has_volumes: true,
         contents: None,
         is_rescued: false,
+        is_temporary: false,
+        expects_volumes: false,
     };
     let event = Event::ReplicaChanged { service: path("web"), instance: instance.id, replica };
     site.rig.harness.commit(|scheduler, host| scheduler.assume(host, &event));

@@ -189,6 +189,9 @@ impl Scheduler {
             Command::StartOperation(submission) => {
                 return Step { scheduler: self, host }.start_operation(submission, caller);
             }
+            Command::FinishRetirement { operation, next } => {
+                return Step { scheduler: self, host }.finish_retirement(*operation, next.clone());
+            }
             Command::CancelOperation(id) => {
                 return Step { scheduler: self, host }.cancel_operation(id, caller);
             }

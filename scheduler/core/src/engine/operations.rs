@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use platform_state::nodes::Authority;
 use statemachine::Principal;
 
 use super::Step;
@@ -9,8 +10,8 @@ use super::review::Review;
 use crate::event::Event;
 use crate::host::Requester;
 use crate::model::Reply;
-use crate::model::operations::{Id, Submission, Verdict};
-use crate::operations::{self, Action, Context, Next};
+use crate::model::operations::{Id, Operation, Submission, Verdict};
+use crate::operations::{self, Action, Context, Move, Next};
 use crate::services::Rejection;
 
 impl Step<'_> {
@@ -51,6 +52,21 @@ impl Step<'_> {
         Ok(Reply::Done)
     }
 
+    pub(super) fn finish_retirement(
+        &mut self,
+        number: u64,
+        next: Result<Box<Authority>, String>,
+    ) -> Result<Reply, Rejection> {
+        let operation = self.scheduler.state.operations.running.get(&number).cloned();
+        let operation =
+            operation.ok_or_else(|| Rejection::NotFound(format!("operation {number}")))?;
+        let (state, view) = (&self.scheduler.state, self.host.view());
+        let context = Context { state, view, seed: 0, operation: &operation };
+        let step = operations::finish_retirement(context, next)?;
+        self.take_step(&operation, step);
+        Ok(Reply::Done)
+    }
+
     fn requester(&self, author: Option<&Principal>) -> Requester {
         Requester { principal: author.cloned(), reason: self.host.reason() }
     }
@@ -74,6 +90,11 @@ impl Step<'_> {
         let Some(step) = operations::next(context, self.scheduler.restored_at(view.cluster)) else {
             return;
         };
+        self.take_step(&operation, step);
+    }
+
+    fn take_step(&mut self, operation: &Operation, step: Move) {
+        let number = operation.number;
         let requester =
             Requester { principal: operation.author.clone(), reason: operation.reason.clone() };
         let next = match self.perform(step.actions, &requester) {
@@ -101,6 +122,9 @@ impl Step<'_> {
                     let (_, events) =
                         called.map_err(|cause| Rejection::Conflict(cause.to_string()))?;
                     self.scheduler.observe(self.host.view().cluster, &events);
+                }
+                Action::Inspect(instance) => {
+                    self.request_inspection(&instance);
                 }
                 Action::Record(event) => {
                     let authored = author.and_then(|author| event.authored_by(author));

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use statemachine::cluster::FeatureLevel;
 use statemachine::resources::Scalar;
 use statemachine::{AgentId, Status, TaskId, Time};
 use task_preparation::replica::{Order, ReplicaStatus};
@@ -32,7 +33,7 @@ impl Step<'_> {
     pub(super) fn record_replica(&mut self, task: &TaskId, status: &Status) -> Option<()> {
         let (service, instance) =
             self.scheduler.state.instance_of(task).filter(|(it, _)| it.needs_replicas())?;
-        let ReplicaStatus { id, number, container, has_data, has_volumes, contents } =
+        let ReplicaStatus { id, number, container, has_data, has_volumes, contents, is_temporary } =
             self.host.view().wire.replica_status(status)?;
         let (id, version) = (Uuid::parse(&id)?, service.version_of(instance));
         let (fingerprint, restarted_at) = (version.spec.fingerprint, version.restarted_at);
@@ -44,11 +45,22 @@ impl Step<'_> {
         };
         let known = instance.replica.unwrap_or(new);
         let view = self.host.view();
-        let is_rescued =
-            contents > known.contents && needs_rescue(view, service, instance, contents);
-        let contents = contents.filter(|_| is_rescued || !status.state.is_terminal());
+        let (state, level) = (&self.scheduler.state, view.cluster.cluster.feature_level);
+        let is_temporary = is_temporary == Some(true) && level >= FeatureLevel::SAFE_DEFAULTS;
+        let found = Replica { contents, is_temporary, ..known };
+        let is_rescued = needs_rescue((state, view), (service, instance), found);
+        // An operation takes the latest result, so that it proceeds once the files are deleted.
+        let is_awaited = instance.stopping.is_none()
+            && view
+                .cluster
+                .agents
+                .get(&instance.agent)
+                .is_some_and(|it| state.operations.inspects(it));
+        let is_more = (contents, found.has_files()) > (known.contents, known.has_files());
+        let counts = (is_more || is_awaited && contents.is_some())
+            && (is_rescued || !status.state.is_terminal());
+        let known = if counts { found } else { known };
         let replica = Replica {
-            contents: known.contents.max(contents),
             is_rescued: known.is_rescued || is_rescued,
             has_data: known.has_data || has_data,
             has_volumes: known.has_volumes || has_volumes,

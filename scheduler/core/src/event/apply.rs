@@ -115,6 +115,7 @@ impl State {
             Event::OperationEnded { number, verdict, .. } => {
                 self.operations.end(*number, at, verdict)?;
             }
+            Event::InventoryRecorded { agent, inventory } => self.set_inventory(*agent, inventory),
             Event::UpdateFailureChanged { service, failure } => {
                 self.service_mut(service)?.failed_update.clone_from(failure);
             }

@@ -135,6 +135,8 @@ events! {
     OperationAdvanced { number: u64, target: Target, work: Work },
     /// An operation got its verdict.
     OperationEnded { number: u64, target: Target, verdict: Verdict },
+    /// The kept copies of an agent changed, or the copies of its pushed images while it is being removed.
+    InventoryRecorded { agent: AgentId, inventory: Arc<crate::model::operations::Inventory> },
     /// The update of a service failed or, with `None`, all its instances became healthy after all.
     UpdateFailureChanged { service: Path, failure: Option<Arc<FailedUpdate>> },
     /// An instance's tasks were launched in this entry.

@@ -2,9 +2,22 @@
 
 use std::sync::Arc;
 
-use statemachine::Time;
+use statemachine::{AgentId, Time};
 
-use crate::model::operations::{ENDED_OPERATIONS_MAX, Operation, Operations, Verdict, Work};
+use crate::model::State;
+use crate::model::operations::{
+    ENDED_OPERATIONS_MAX, Inventory, Operation, Operations, Verdict, Work,
+};
+
+impl State {
+    pub(super) fn set_inventory(&mut self, agent: AgentId, inventory: &Arc<Inventory>) {
+        if **inventory == Inventory::default() {
+            self.inventories.remove(&agent);
+        } else {
+            self.inventories.insert(agent, inventory.clone());
+        }
+    }
+}
 
 impl Operations {
     pub(super) fn start(&mut self, operation: &Arc<Operation>) {

@@ -8,6 +8,7 @@ use super::id::{Path, Uuid};
 
 /// What Docker Compose calls one container of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent stored fact")]
 pub struct Replica {
     /// Also the id of the volume record, once it has data.
     pub id: Uuid,
@@ -33,6 +34,12 @@ pub struct Replica {
     /// Whether it wrote files while a move stopped it. Its container is then kept until it runs again or is outdated.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_rescued: bool,
+    /// Whether all files that its agent has found are temporary.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_temporary: bool,
+    /// Whether its definition or its peers suggest that it has anonymous volumes. That counts until it has started.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub expects_volumes: bool,
 }
 
 impl Replica {
@@ -50,7 +57,14 @@ impl Replica {
             has_volumes: false,
             contents: None,
             is_rescued: false,
+            is_temporary: false,
+            expects_volumes: false,
         }
+    }
+
+    /// Returns whether its agent has found files in its container that even a requested move must not delete.
+    pub fn has_files(&self) -> bool {
+        self.contents == Some(Contents::Files) && !self.is_temporary
     }
 
     /// Returns the host name of its container, unless the definition names one.

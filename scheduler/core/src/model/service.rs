@@ -381,7 +381,8 @@ impl Service {
 
     /// Returns whether agents are to keep its containers.
     pub fn needs_replicas(&self) -> bool {
-        self.dormant.is_some() || self.current.spec.implied().replicas
+        let spec = &self.current.spec;
+        spec.kind == super::spec::Kind::App && (self.dormant.is_some() || spec.keeps_containers())
     }
 
     /// Iterates over the replicas that have no task, each with its last instance.
@@ -444,7 +445,10 @@ impl Instance {
 
     /// Returns whether its anonymous volumes have data, or can have data that its silent agent has not reported.
     pub fn may_have_data(&self) -> bool {
-        self.replica.is_some_and(|it| it.has_data || it.has_volumes && self.silence.is_some())
+        self.replica.is_some_and(|it| {
+            let has_volumes = it.has_volumes || it.expects_volumes && self.ready_at.is_none();
+            it.has_data || has_volumes && self.silence.is_some()
+        })
     }
 
     /// Returns whether no copy of its volumes on any host is valid.

@@ -144,6 +144,18 @@ impl Spec {
         self.lifecycle.homes.is_some() || self.implied().homes
     }
 
+    /// Returns whether a service with this definition keeps its containers. Every Docker image does, so that its `VOLUME`s
+    /// last, unless the definition is a step or comes from Marathon's API.
+    pub fn keeps_containers(&self) -> bool {
+        let is_docker = matches!(&self.template.containers[..], [only] if only.is_docker());
+        self.lifecycle.keeps_containers
+            || self.implied().replicas
+            || is_docker
+                && self.kind == Kind::App
+                && self.definition.is_empty()
+                && !self.lifecycle.step
+    }
+
     /// Returns the settings that its origin implies.
     pub(crate) fn implied(&self) -> Implied {
         match self.origin {

@@ -89,6 +89,9 @@ pub struct State {
     /// The operations other than releases.
     #[serde(skip_serializing_if = "super::operations::Operations::is_empty")]
     pub operations: super::operations::Operations,
+    /// What agents store that their removal would lose, and that nothing else in the state shows.
+    #[serde(skip_serializing_if = "OrdMap::is_empty")]
+    pub inventories: OrdMap<statemachine::AgentId, Arc<super::operations::Inventory>>,
     /// When the journal last resumed from a backup.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restored_at: Option<Time>,
@@ -178,6 +181,11 @@ pub struct Release {
 }
 
 impl State {
+    /// Returns whether agents store any pushed image.
+    pub fn has_pushed_images(&self) -> bool {
+        self.platform.images.all().next().is_some()
+    }
+
     /// Returns whether the scheduler was never used. It can still hold operations, the faults of agents and the platform's state.
     pub fn is_unused(&self) -> bool {
         self.receipts.is_empty()

@@ -64,6 +64,8 @@ pub(crate) enum Action {
     Services(Box<services::Command>),
     Jobs(Box<crate::jobs::Command>),
     Cluster(Box<statemachine::Command>),
+    /// Asks the agent of an instance what its container has outside volumes.
+    Inspect(Box<crate::model::Instance>),
     /// Records an event that is already decided.
     Record(Box<crate::event::Event>),
 }

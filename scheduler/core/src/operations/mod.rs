@@ -7,20 +7,25 @@ mod backup;
 mod copy;
 mod drain;
 mod driver;
+mod host;
 pub mod removal;
 mod request;
 mod restore;
+mod retirement;
 mod wait;
 
 pub use self::drain::draining_waits;
-pub(crate) use self::driver::{Action, Context, Next};
-use self::driver::{Driver, Move};
+use self::driver::Driver;
+pub(crate) use self::driver::{Action, Context, Move, Next};
+pub use self::host::data::check_mesos_removal;
+pub use self::host::images::image_obstacle;
 pub use self::request::{Admitted, admit};
 pub(crate) use self::request::{cancel, start, too_late};
 pub use self::wait::{Done, Wait};
 use crate::host::View;
 use crate::model::State;
-use crate::model::operations::{Operation, Verdict, Work};
+use crate::model::operations::{Operation, RetirementStage, Verdict, Work};
+use crate::services::Rejection;
 
 impl Work {
     fn driver(&self) -> &dyn Driver {
@@ -30,6 +35,7 @@ impl Work {
             Self::Removal(removal) => &**removal,
             Self::Restore(restore) => restore,
             Self::Copy(copy) => &**copy,
+            Self::Retirement(retirement) => retirement,
         }
     }
 
@@ -53,6 +59,21 @@ pub(crate) fn next(context: Context<'_>, restored_at: Option<statemachine::Time>
     }
     let next = context.operation.work.driver().next(context);
     next.unwrap_or_else(|cause| Some(Move::end(Verdict::Failed(cause.to_string().into()))))
+}
+
+/// Returns the last step of a retirement whose master has left the quorum, or cannot leave it.
+pub(crate) fn finish_retirement(
+    context: Context<'_>,
+    next: Result<Box<platform_state::nodes::Authority>, String>,
+) -> Result<Move, Rejection> {
+    match &context.operation.work {
+        Work::Retirement(own) if own.stage == RetirementStage::LeavingQuorum => {
+            let step = next.map_err(Rejection::Conflict);
+            let step = step.and_then(|next| own.finish(context, Some(*next)));
+            Ok(step.unwrap_or_else(|cause| Move::end(Verdict::Failed(cause.to_string().into()))))
+        }
+        _ => Err(Rejection::Conflict("the operation does not wait for a master".into())),
+    }
 }
 
 /// Lists what an operation waits for.

@@ -38,15 +38,30 @@ pub enum Wait {
     Backup { key: String, volume: String },
     /// The backup of the journal, the keys and the images.
     ClusterBackup,
+    /// Other hosts lack this many layers of the pushed images on a host, or an unknown number.
+    Images { host: Arc<str>, layers: Option<usize> },
+    /// An agent has not reported what the container of this replica has outside its volumes.
+    Inspection { service: Path, number: u32, is_late: bool },
+    /// The container of this replica has files outside its volumes.
+    Files { service: Path, number: u32 },
+    /// A master leaves the quorum.
+    Quorum,
 }
 
 /// A part of an operation that is complete. Volumes are named as in an [effect](Effect).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Done {
-    Moved { volume: String, host: Arc<str> },
+    Moved {
+        volume: String,
+        host: Arc<str>,
+    },
     Deleted(Effect),
-    Saved { volume: String },
+    Saved {
+        volume: String,
+    },
     ClusterSaved,
+    /// A stopped container of this service stays on the host, because it has files.
+    ContainerKept(Path),
 }
 
 impl Wait {
@@ -65,15 +80,19 @@ impl Wait {
             Self::Acknowledgement { .. } => Code::ACKNOWLEDGEMENT,
             Self::Agent(_) => Code::AGENT_DISCONNECTED,
             Self::Backup { .. } | Self::ClusterBackup => Code::BACKUP,
+            Self::Images { .. } => Code::IMAGE_COPIES,
+            Self::Inspection { .. } | Self::Files { .. } => Code::CONTAINER_DATA,
+            Self::Quorum => Code::QUORUM_CHANGE,
         }
     }
 
     /// Returns whether it can last until an operator acts, or a host returns.
     pub fn is_blocked(&self) -> bool {
         match self {
-            Self::Removal { workload: Workload::Job(_), .. } => true,
+            Self::Removal { workload: Workload::Job(_), .. } | Self::Files { .. } => true,
             Self::Removal { reason, .. } | Self::Recovery { reason, .. } => reason.is_some(),
             Self::Transfer { phase, .. } => *phase == Phase::Waiting.name(),
+            Self::Inspection { is_late, .. } => *is_late,
             _ => false,
         }
     }
@@ -83,6 +102,8 @@ impl Wait {
         match self {
             Self::Recovery { service, .. }
             | Self::Replacements { service, .. }
+            | Self::Inspection { service, .. }
+            | Self::Files { service, .. }
             | Self::Instances { service, .. } => Some(Workload::Service(service.clone())),
             Self::Removal { workload, .. } => Some(workload.clone()),
             Self::Job { name, .. } => Some(Workload::Job(name.clone())),
@@ -132,6 +153,24 @@ impl fmt::Display for Wait {
             Self::Agent(host) => write!(f, "waits for agent {host} to reconnect"),
             Self::Backup { volume, .. } => write!(f, "{volume}: waits for its backup"),
             Self::ClusterBackup => f.write_str("waits for the cluster's backup"),
+            Self::Images { host, layers } => {
+                let rest = layers.map_or_default(|count| format!(": {count} layer(s) left"));
+                write!(f, "waits until other hosts have the pushed images of {host}{rest}")
+            }
+            Self::Inspection { service, number, is_late: false } => {
+                write!(f, "{service}: waits for the inspection of replica {number}")
+            }
+            Self::Inspection { service, number, .. } => write!(
+                f,
+                "{service}: its agent has not inspected replica {number}, which may have files outside its volumes; \
+                 to lose those, repeat the command with --discard {service}"
+            ),
+            Self::Files { service, number } => write!(
+                f,
+                "{service}: replica {number} has files outside its volumes, of which the agent's log names one; \
+                 move them into a volume or delete them, or lose them by repeating the command with --discard {service}"
+            ),
+            Self::Quorum => f.write_str("waits for its master to leave the quorum"),
         }
     }
 }
@@ -145,6 +184,12 @@ impl fmt::Display for Done {
             }
             Self::Saved { volume } => write!(f, "{volume}: saved"),
             Self::ClusterSaved => f.write_str("(cluster): saved"),
+            Self::ContainerKept(service) => {
+                write!(
+                    f,
+                    "warning: a stopped container of {service} has files, and is kept on the host"
+                )
+            }
         }
     }
 }

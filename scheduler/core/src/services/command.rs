@@ -6,7 +6,7 @@ use statemachine::{FrameworkId, Principal, Role, Time};
 
 use crate::event::Event;
 pub use crate::model::Reply;
-use crate::model::operations::{Id, Submission};
+use crate::model::operations::{Id, Inventory, Submission};
 pub use crate::model::releases::Definition;
 use crate::model::releases::{Kind, Request};
 use crate::model::{Instance, JobName, Path, ScaleLimit, ScaleStep, Uuid};
@@ -24,6 +24,10 @@ pub enum Command {
     StartOperation(Box<Submission>),
     /// Ends an operation, and undoes what its kind can undo.
     CancelOperation(Id),
+    /// Records what an agent stores.
+    RecordInventory { agent: statemachine::AgentId, inventory: Inventory },
+    /// Ends a retirement: its master has left the quorum and this is the next CA, or it cannot leave for this cause.
+    FinishRetirement { operation: u64, next: Result<Box<platform_state::nodes::Authority>, String> },
     /// Replaces a running deployment with one that restores the earlier versions.
     Rollback(Uuid),
     /// Ends a deployment without undoing it.
@@ -214,6 +218,8 @@ pub const CAUSES: &[&str] = &[
     "StoreContents",
     "StartOperation",
     "CancelOperation",
+    "RecordInventory",
+    "FinishRetirement",
     "RollBackDeployment",
     "CancelDeployment",
     "PromoteDeployment",
@@ -241,6 +247,8 @@ impl Command {
             Self::StoreContents(_) => "StoreContents",
             Self::StartOperation(_) => "StartOperation",
             Self::CancelOperation(_) => "CancelOperation",
+            Self::RecordInventory { .. } => "RecordInventory",
+            Self::FinishRetirement { .. } => "FinishRetirement",
             Self::Rollback(_) => "RollBackDeployment",
             Self::Cancel(_) => "CancelDeployment",
             Self::Promote(_) => "PromoteDeployment",

@@ -1,11 +1,13 @@
-//! Keeps the moves that restore a spread from destroying data in a container's writable layer or memory.
+//! Keeps planned moves from destroying data in a container's writable layer or memory.
 
 use std::fmt;
 
+use statemachine::cluster::FeatureLevel;
 use task_preparation::replica::Contents;
 
 use crate::host::View;
-use crate::model::{Criterion, Instance, Replica, Scale, Service, Spec, StopCause, Version};
+use crate::model::operations::HostData;
+use crate::model::{Criterion, Instance, Replica, Scale, Service, Spec, State, StopCause, Version};
 use crate::placement::maintenance_period;
 use crate::template::{Command, Probe};
 
@@ -24,7 +26,8 @@ pub enum Obstacle {
 
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const REMEDY: &str = "if that is disposable, set x-mesolith.scratch to true";
+        const REMEDY: &str =
+            "if that is disposable, set x-mesolith.scratch to true, or --scratch /";
         const MEMORY: &str = "without a route or a published port, so it may have data in memory";
         match self {
             Self::Files(number) => write!(
@@ -70,7 +73,7 @@ pub fn obstacle(service: &Service) -> Option<Obstacle> {
 /// Returns what a move might destroy. The replicas run the same program, so one with data keeps all in place.
 fn data_at_risk(service: &Service) -> Option<Obstacle> {
     let spec = &*service.current.spec;
-    if !service.needs_replicas() {
+    if !has_replicas(service) {
         let is_reachable =
             spec.template.ports().next().is_some() || spec.template.network.cluster().is_some();
         return (is_reachable && !is_interchangeable(spec)).then_some(Obstacle::Reachable);
@@ -83,25 +86,46 @@ fn data_at_risk(service: &Service) -> Option<Obstacle> {
     }
 }
 
+/// Returns whether agents keep the containers of a service. Those of Apache Mesos cannot, although it may need that.
+fn has_replicas(service: &Service) -> bool {
+    service.needs_replicas() && (service.dormant.is_some() || service.current.spec.is_compose())
+}
+
 /// Returns whether an instance may move only after its agent has inspected it.
 pub(crate) fn needs_inspection(service: &Service) -> bool {
-    service.needs_replicas()
+    has_replicas(service)
         && !is_scratch(&service.current.spec)
         && !crate::planted("MoveDeletesFiles")
 }
 
-/// Returns whether an instance with these contents is being evacuated, although its agent could keep it.
+/// Returns whether the container of a stopping instance must be kept, because its agent has `found` files in it.
 pub(crate) fn needs_rescue(
-    view: View<'_>,
-    service: &Service,
-    instance: &Instance,
-    contents: Option<Contents>,
+    (state, view): (&State, View<'_>),
+    (service, instance): (&Service, &Instance),
+    found: Replica,
 ) -> bool {
-    contents == Some(Contents::Files)
-        && needs_inspection(service)
-        && instance.is_stopped_for(StopCause::Evacuated)
-        && view.cluster.agents.get(&instance.agent).is_some_and(|agent| agent.drain.is_none())
-        && maintenance_period(view, instance.agent).is_none_or(|period| !period.contains(&view.now))
+    let Some(stopping) = instance.stopping.filter(|_| needs_inspection(service)) else {
+        return false;
+    };
+    let is_host_leaving =
+        view.cluster.agents.get(&instance.agent).is_none_or(|own| own.drain.is_some())
+            || maintenance_period(view, instance.agent).is_some_and(|own| own.contains(&view.now));
+    // No request is behind a move for the spread, so even temporary files undo it.
+    if stopping.cause == StopCause::Evacuated && !is_host_leaving {
+        let known = instance.replica.and_then(|replica| replica.contents);
+        return found.contents == Some(Contents::Files) && known < found.contents;
+    }
+    let drain = state.operations.drain_of(instance.agent).map(|(_, drain)| drain);
+    let may_move = match stopping.cause {
+        StopCause::Evacuated | StopCause::Preempted => true,
+        // The move of its volumes stops it.
+        StopCause::Requested => drain.is_some(),
+        _ => service.current.spec.lifecycle.stopped,
+    };
+    may_move
+        && found.has_files()
+        && view.cluster.cluster.feature_level >= FeatureLevel::SAFE_DEFAULTS
+        && drain.is_none_or(|drain| !drain.discarded.covers(&HostData::Files(service.id.clone())))
 }
 
 /// Iterates over the rescued replicas that do not run, and that `version` can still start.

@@ -36,7 +36,12 @@ pub fn decide(
         Command::StartRelease(proposal) => return deploy(state, now, seed, &proposal.change()),
         Command::StoreContents(contents) => stage(state, contents)?.1,
         // These depend on the cluster's state, so the engine decides them.
-        Command::StartOperation(_) | Command::CancelOperation(_) => Vec::new(),
+        Command::StartOperation(_)
+        | Command::CancelOperation(_)
+        | Command::FinishRetirement { .. } => Vec::new(),
+        Command::RecordInventory { agent, inventory } => {
+            vec![Event::InventoryRecorded { agent: *agent, inventory: inventory.clone().into() }]
+        }
         Command::Adopt(adoption) => return adopt(state, now, seed, adoption),
         Command::Rollback(id) => {
             let decision = reverse(state, now, seed, running(id)?, true, Outcome::RolledBack)?;

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use statemachine::cluster::FeatureLevel;
 use statemachine::{AgentId, Reason};
 use task_preparation::replica::{CAPABILITY, container_of};
 
@@ -15,6 +16,7 @@ use crate::event::Event;
 use crate::host::View;
 use crate::model::{Instance, Path, Replica, Scale, Service, State, StopCause, Uuid, Version};
 use crate::placement::{Demand, available};
+use crate::template::Backing;
 use crate::volumes::anonymous::home;
 use crate::volumes::users::is_held;
 
@@ -235,11 +237,26 @@ pub(crate) fn assign(
         container,
         fingerprint,
         has_volumes,
+        expects_volumes: expects_volumes(view, service, version),
         contents: None,
+        is_temporary: false,
         is_rescued: false,
         restarted_at: version.restarted_at,
         ..replica
     })
+}
+
+/// Returns whether a new container will probably have anonymous volumes. Only its agent can read the image's.
+fn expects_volumes(view: View<'_>, service: &Service, version: &Version) -> bool {
+    let spec = &version.spec;
+    let is_declared =
+        spec.template.mount_points().any(|point| matches!(point.backing, Backing::Anonymous));
+    let has_peer = service.replicas().any(|(instance, replica)| {
+        replica.has_volumes
+            && service.version_of(instance).spec.lifecycle.scratch == spec.lifecycle.scratch
+    });
+    view.cluster.cluster.feature_level >= FeatureLevel::SAFE_DEFAULTS
+        && (has_peer || is_declared && spec.lifecycle.scratch.is_empty())
 }
 
 /// Returns the number of the replica that a new one replaces, or else the lowest free number.

@@ -97,7 +97,8 @@ impl DataHold {
             ),
             Self::Replica { number, agent } => format!(
                 "replica {number} may have data in its anonymous volumes on {}, which is unavailable; bring \
-                 that agent back, or start empty with `mesolith compose up -V SERVICE`",
+                 that agent back, or start empty with `mesolith compose up -V SERVICE`; without Compose, mark \
+                 the agent gone, and run `mesolith service wipe` for any volume that it had",
                 name(agent)
             ),
             Self::Home(agent) => format!(

@@ -80,7 +80,8 @@ fn every_spelling_is_listed_as_unprotected() {
         (with("mount=src=db,dst=/data,volume-opt=type=nfs,volume-opt=device=:/a"), Some(&remote)),
         (with("tmpfs=/data:suid"), Some(&Cause::Memory)),
         (with("mount=type=tmpfs,dst=/data"), Some(&Cause::Memory)),
-        (with("mount=dst=/data"), Some(&Cause::Temporary)),
+        (Spec { definition: "{}".into(), ..with("mount=dst=/data") }, Some(&Cause::Temporary)),
+        (with("mount=dst=/data"), None),
         (with("mount=type=bind,src=/srv/b,dst=/data,readonly"), None),
         (with("mount=type=bind,src=/run/a,dst=/data"), None),
     ] {

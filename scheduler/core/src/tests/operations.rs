@@ -41,7 +41,7 @@ pub(super) fn verdict(harness: &Harness, number: u64) -> Option<Verdict> {
     harness.state().operations.get(number).expect("it is retained").verdict.clone()
 }
 
-fn waits_of(harness: &Harness, number: u64) -> Vec<Wait> {
+pub(super) fn waits_of(harness: &Harness, number: u64) -> Vec<Wait> {
     waits(harness.state(), harness.host.view(), &harness.state().operations.running[&number])
 }
 
@@ -61,7 +61,7 @@ pub(super) fn advance_transfers(harness: &mut Harness) {
     }
 }
 
-fn run(harness: &mut Harness, seconds: u64) {
+pub(super) fn run(harness: &mut Harness, seconds: u64) {
     for _ in 0..seconds {
         advance_transfers(harness);
         harness.run(1, |_| ());
@@ -69,7 +69,7 @@ fn run(harness: &mut Harness, seconds: u64) {
 }
 
 /// Returns a cluster whose first host runs a database and a web server.
-fn site(other_hosts: usize) -> Harness {
+pub(super) fn site(other_hosts: usize) -> Harness {
     let mut harness = Harness::new(&[]);
     add_host(&mut harness, "node-0");
     harness.deploy("a/db", database(1, 100), Scale::Count(1));

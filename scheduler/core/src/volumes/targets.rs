@@ -22,7 +22,7 @@ const NO_CAPACITY: &str =
     "no suitable agent has the CPUs, memory, disk and ports for it and its users";
 
 /// Lists the agents whose instances are out of contact. After a power failure, that precedes the timeout of the connection.
-pub(super) fn silent_agents(state: &State) -> BTreeSet<AgentId> {
+pub(crate) fn silent_agents(state: &State) -> BTreeSet<AgentId> {
     let instances = state.services.values().flat_map(|it| it.instances.values());
     instances.filter(|it| it.silence.is_some() && !it.is_stopped()).map(|it| it.agent).collect()
 }
@@ -148,7 +148,15 @@ fn companion(state: &State, units: &[Unit], transfer: &Transfer) -> Option<Agent
     others.filter_map(|it| it.phase.target()).next_back()
 }
 
-/// Chooses an agent on which all users of the volumes can run. It prefers one without other members of their database.
+/// Counts the units that an agent has or is receiving, which the loss of its host would affect.
+fn load(state: &State, units: &[Unit], agent: AgentId) -> usize {
+    let active = state.platform.backups.active();
+    active.filter(|(_, transfer)| transfer.phase.target() == Some(agent)).count()
+        + units.iter().filter(|unit| unit.agent() == Some(agent)).count()
+}
+
+/// Chooses an agent on which all users of the volumes can run. It prefers one without other members of their database, and
+/// then one with few volumes.
 pub(crate) fn choose_target(
     state: &State,
     view: View<'_>,
@@ -234,7 +242,7 @@ pub(super) fn choose_target_with_space(
         // It may have failed together with the former leader.
         let is_awaited = !agent.connection.is_connected();
         let free_memory = regular_quantities(agent).get(&Name::Mem).0;
-        (lacks_space(agent.id), is_awaited, neighbors, arriving(agent).len(), -free_memory)
+        (lacks_space(agent.id), is_awaited, neighbors, load(state, units, agent.id), -free_memory)
     };
     let best = suitable.iter().copied().filter(has_room).min_by_key(rank);
     Ok(best.ok_or(if suitable.is_empty() { NONE_SUITABLE } else { NO_CAPACITY })?.id)

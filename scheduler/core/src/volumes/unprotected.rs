@@ -85,7 +85,7 @@ impl Unprotected {
     }
 }
 
-fn cause(spec: &Spec, backing: Backing<'_>) -> Option<Cause> {
+fn cause(spec: &Spec, is_service: bool, backing: Backing<'_>) -> Option<Cause> {
     match backing {
         Backing::HostPath(path) => {
             let is_unsaved = spec.template.unsaved_host_paths().any(|it| it == path);
@@ -94,7 +94,9 @@ fn cause(spec: &Spec, backing: Backing<'_>) -> Option<Cause> {
         Backing::DockerVolume(name, Medium::AgentDisk) => Some(Cause::AgentVolume(name.into())),
         Backing::DockerVolume(name, Medium::Remote) => Some(Cause::External(name.into())),
         Backing::DockerVolume(_, Medium::Memory) | Backing::Tmpfs => Some(Cause::Memory),
-        Backing::Anonymous => (!spec.lifecycle.keeps_containers).then_some(Cause::Temporary),
+        Backing::Anonymous => {
+            (!(is_service && spec.keeps_containers())).then_some(Cause::Temporary)
+        }
         Backing::Cluster(mount) => match &mount.source {
             _ if spec.template.volumes.iter().any(|volume| mount.shows(volume)) => None,
             MountSource::Host(_) | MountSource::Scratch(_) => Some(Cause::Temporary),
@@ -109,11 +111,12 @@ fn cause(spec: &Spec, backing: Backing<'_>) -> Option<Cause> {
 }
 
 /// Lists the mounts of a definition that backups leave out, by their paths.
-fn mounts(spec: &Spec) -> Vec<(String, Cause)> {
+fn mounts(spec: &Spec, is_service: bool) -> Vec<(String, Cause)> {
     let scratch = spec.lifecycle.scratch.iter().map(|path| (path.clone(), Cause::Scratch));
     let written = spec.template.mount_points().filter(|point| !point.is_read_only);
-    let unsaved = written
-        .filter_map(|point| Some((point.path.display().to_string(), cause(spec, point.backing)?)));
+    let unsaved = written.filter_map(|point| {
+        Some((point.path.display().to_string(), cause(spec, is_service, point.backing)?))
+    });
     scratch.chain(unsaved).collect()
 }
 
@@ -128,7 +131,8 @@ pub fn unprotected(state: &State) -> Vec<Unprotected> {
     });
     let mut found = Vec::new();
     for (workload, spec, is_lasting) in services.chain(jobs) {
-        found.extend(mounts(spec).into_iter().map(|(path, cause)| Unprotected {
+        let is_service = matches!(workload, Workload::Service(_));
+        found.extend(mounts(spec, is_service).into_iter().map(|(path, cause)| Unprotected {
             workload: workload.clone(),
             is_at_risk: is_lasting && cause.outlives_container() && !accepts_unsaved(spec, &path),
             path,
@@ -150,7 +154,7 @@ pub(crate) fn lacks_unsaved_data(state: &State, service: &Service) -> bool {
     !has_anchor
         && service.versions.values().any(|it| it.at <= at)
         && service.versions.values().all(|it| it.restarted_at <= at)
-        && mounts(spec).iter().any(|(_, cause)| cause.is_on_host())
+        && mounts(spec, true).iter().any(|(_, cause)| cause.is_on_host())
 }
 
 /// Describes why a service waits that [`lacks_unsaved_data`].

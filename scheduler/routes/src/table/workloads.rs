@@ -1,7 +1,9 @@
 //! The routes of services, jobs and what belongs to them.
 
 use platform_state::secrets::{FILE_BYTES_MAX, VALUE_BYTES_MAX};
-use protocol::access::Action::{DrainAgents, TeardownFrameworks, UpdateQuotas};
+use protocol::access::Action::{
+    ChangeQuorum, DrainAgents, MarkAgentsGone, TeardownFrameworks, UpdateQuotas,
+};
 use serde_json::Value;
 
 use crate::endpoint::Raw;
@@ -111,6 +113,12 @@ routes! {
     DRAIN = GET "drains/{agent}", () => Drain, Member, LARGE, Safe;
     /// Move an agent's volumes and services away, and drain it
     START_DRAIN = POST "drains/{agent}" [plan], StartDrain => StartedOperation | OperationPlan, Acl(DrainAgents), LARGE, Replayed;
+    /// Mark an agent gone, once other agents have its pushed images
+    RETIRE_AGENT = POST "agent-retirements/{agent}" [plan], StartRetirement => StartedOperation | OperationPlan,
+        Acl(MarkAgentsGone), LARGE, Replayed;
+    /// Remove a node, once other hosts have its pushed images
+    RETIRE_NODE = POST "node-retirements/{node}" [plan], StartRetirement => StartedOperation | OperationPlan,
+        Acl(ChangeQuorum), LARGE, Replayed;
 
     /// List the running operations and releases, and with `all` the ended ones too
     OPERATIONS = GET "operations" [all], () => Operations, Member, LARGE, Safe;

@@ -1,9 +1,7 @@
 //! Operations, their plans, and the requests that start them.
 
 /// The options of a drain.
-#[derive(
-    Clone, Copy, Debug, Default, serde::Serialize, serde::Deserialize, schemars::JsonSchema,
-)]
+#[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct StartDrain {
     /// Whether volumes stay, and the services that cannot run elsewhere are stopped.
@@ -14,6 +12,18 @@ pub struct StartDrain {
     pub max_grace_period_ms: Option<u64>,
     /// Whether the agent is marked gone once it is drained.
     pub mark_gone: bool,
+    /// The data that may be lost: volumes, kept copies, jobs, services, or groups of them.
+    pub discard: Vec<String>,
+}
+
+/// The options for the removal of an agent or a node.
+#[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+pub struct StartRetirement {
+    /// Whether it may kill tasks, and give up everything on a host that is out of contact.
+    pub force: bool,
+    /// The data that may be lost: volumes, kept copies, jobs, services, or groups of them.
+    pub discard: Vec<String>,
 }
 
 /// What to back up.

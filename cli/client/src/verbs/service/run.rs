@@ -52,6 +52,10 @@ pub(super) struct Run {
     #[command(flatten)]
     scaling: AutoscaleFlags,
 
+    /// Declare what the container writes at or below a path disposable, including an image's VOLUME; / for all. Repeatable
+    #[arg(long, value_name = "PATH")]
+    scratch: Vec<String>,
+
     /// CPUs per instance
     #[arg(long, default_value = "0.1", value_parser = amount)]
     cpus: Amount,
@@ -209,7 +213,11 @@ impl Run {
                 auto_rollback: true,
                 ..Update::default()
             },
-            lifecycle: Lifecycle { autoscale: self.scaling.apply(None)?, ..Lifecycle::default() },
+            lifecycle: Lifecycle {
+                autoscale: self.scaling.apply(None)?,
+                scratch: self.scratch.clone(),
+                ..Lifecycle::default()
+            },
             ..ServiceDefinition::default()
         })
     }

@@ -50,6 +50,10 @@ struct Changes {
     #[command(flatten)]
     scaling: AutoscaleFlags,
 
+    /// Replace the paths at or below which the container's files are disposable; / for all. Repeatable
+    #[arg(long, value_name = "PATH")]
+    scratch: Vec<String>,
+
     /// CPUs per instance; a lower limit is raised to it
     #[arg(long, value_parser = amount)]
     cpus: Option<Amount>,
@@ -127,6 +131,9 @@ impl Update {
 impl Changes {
     fn apply(&self, service: &mut ServiceDefinition) -> anyhow::Result<()> {
         service.lifecycle.autoscale = self.scaling.apply(service.lifecycle.autoscale)?;
+        if !self.scratch.is_empty() {
+            service.lifecycle.scratch.clone_from(&self.scratch);
+        }
         ensure!(
             service.lifecycle.autoscale.is_none()
                 || service.instances == Some(0)
@@ -191,8 +198,10 @@ impl Changes {
     /// Edits Marathon's document, which can have fields that the typed definition lacks.
     fn apply_to_app(&self, app: &mut Value) -> anyhow::Result<()> {
         ensure!(
-            self.scaling == AutoscaleFlags::default() && self.bandwidth.is_none(),
-            "Marathon's format has no autoscaling or bandwidth; define it with `mesolith service run` or a typed file"
+            self.scaling == AutoscaleFlags::default()
+                && self.bandwidth.is_none()
+                && self.scratch.is_empty(),
+            "Marathon's format has no scratch, autoscaling or bandwidth; define it with `mesolith service run` or a typed file"
         );
         if self.health_http.is_some() || self.health_command.is_some() {
             bail!(

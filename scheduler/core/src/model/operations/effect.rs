@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use statemachine::Time;
 
 use super::removal::{Absence, Keeping};
+use super::retirement::HostData;
 use super::transition::{Transition, Value};
 use crate::model::eviction::Workload;
 use crate::model::id::Path;
@@ -105,6 +106,14 @@ pub enum Effect {
     JobNotCopied(JobName),
     /// The agent is marked gone.
     AgentRemoved,
+    /// The node is locked out, and its agents are marked gone.
+    NodeRemoved,
+    /// The node's master leaves the quorum, and the CA is rotated.
+    MasterRemoved,
+    /// Every task on the host is killed, without a replacement that starts first.
+    AllTasksKilled,
+    /// The host has the only copy of this data.
+    DataLost(HostData),
     /// This many volumes get a new backup.
     VolumesSaved(usize),
     /// The journal, the keys and the pushed images get a new backup.
@@ -182,6 +191,7 @@ impl Effect {
             | Self::Removed(workload)
             | Self::OrphanKept(workload)
             | Self::ImageKept { user: workload, .. } => Some(workload.clone()),
+            Self::DataLost(data) => data.workload(),
             _ => None,
         }
     }
@@ -227,6 +237,7 @@ impl Effect {
             | Self::VolumeCopied { volume, .. }
             | Self::VolumeKept { volume, .. }
             | Self::VolumeDestroyed(volume) => Some(volume),
+            Self::DataLost(data) => data.volume(),
             _ => None,
         }
     }
@@ -300,6 +311,12 @@ impl fmt::Display for Effect {
             Self::Copied(id) => write!(f, "{id} is created, without routes or published ports"),
             Self::JobNotCopied(name) => write!(f, "the job {name} is not copied"),
             Self::AgentRemoved => f.write_str("the agent is removed permanently"),
+            Self::NodeRemoved => f.write_str("the node is locked out permanently"),
+            Self::MasterRemoved => f.write_str(
+                "its master leaves the quorum, the CA is rotated, and all join tokens are revoked",
+            ),
+            Self::AllTasksKilled => f.write_str("the host's tasks are killed"),
+            Self::DataLost(data) => write!(f, "the cluster loses {data} on this host"),
             Self::VolumesSaved(count) => write!(f, "{count} volume(s) get a new backup"),
             Self::ClusterSaved => f.write_str("the cluster's state gets a new backup"),
             Self::Unsaved { workload: Workload::Service(id), path, cause, .. } => {

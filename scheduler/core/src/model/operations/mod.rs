@@ -3,6 +3,7 @@
 mod effect;
 mod removal;
 mod restore;
+mod retirement;
 mod transition;
 mod work;
 
@@ -12,11 +13,15 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize};
+use statemachine::agent::Agent;
 use statemachine::{AgentId, Principal, Time};
 
 pub use self::effect::{Effect, Plan};
 pub use self::removal::{Absence, Deletions, Keeping, NamedVolume, Removal};
 pub use self::restore::{CopyStage, ProjectCopy, Restore, RestoreStage};
+pub use self::retirement::{
+    Discarded, HostData, ImageCopies, Inventory, RetiredHost, Retirement, RetirementStage,
+};
 pub use self::transition::{Fallback, Transition, Value};
 pub use self::work::{Backup, Drain, DrainOptions, DrainStage, Work};
 use super::id::Path;
@@ -52,6 +57,8 @@ pub enum Target {
     },
     /// A service, a project or another group.
     Path(Path),
+    /// A node of a managed cluster, by its name.
+    Node(Arc<str>),
 }
 
 /// How an operation has ended.
@@ -114,6 +121,29 @@ impl Operations {
             _ => None,
         })
     }
+
+    /// Iterates over the running retirements.
+    pub fn retirements(&self) -> impl Iterator<Item = (&Operation, &Retirement)> {
+        self.running.values().filter_map(|operation| match &operation.work {
+            Work::Retirement(retirement) => Some((&**operation, retirement)),
+            _ => None,
+        })
+    }
+
+    /// Returns the number of the operation that removes an agent once other agents have its pushed images.
+    pub fn remover_of(&self, agent: &Agent) -> Option<u64> {
+        let mut retirements = self.retirements();
+        let retirement =
+            retirements.find(|(_, own)| own.host.includes(agent) && own.keeps_images());
+        let drain = self.drain_of(agent.id).filter(|(_, drain)| drain.options.mark_gone);
+        retirement.map(|(own, _)| own.number).or(drain.map(|(own, _)| own.number))
+    }
+
+    /// Returns whether an operation takes the results of inspections from an agent.
+    pub(crate) fn inspects(&self, agent: &Agent) -> bool {
+        self.drain_of(agent.id).is_some_and(|(_, drain)| drain.inspections > 0)
+            || self.retirements().any(|(_, own)| own.host.includes(agent) && own.inspections > 0)
+    }
 }
 
 impl Verdict {
@@ -140,7 +170,7 @@ impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Cluster => "cluster",
-            Self::Agent { hostname, .. } => hostname,
+            Self::Agent { hostname, .. } | Self::Node(hostname) => hostname,
             Self::Path(path) => path.as_str(),
         })
     }

@@ -8,7 +8,9 @@ use statemachine::AgentId;
 
 use super::removal::Removal;
 use super::restore::{ProjectCopy, Restore};
+use super::retirement::{Discarded, Retirement};
 use crate::model::id::Path;
+use crate::template::is_default;
 
 /// What an operation does, and how far it has come. Each variant has one driver.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,6 +20,7 @@ pub enum Work {
     Removal(Box<Removal>),
     Restore(Restore),
     Copy(Box<ProjectCopy>),
+    Retirement(Retirement),
 }
 
 /// Moves the volumes of an agent away, one unit at a time, and then drains the agent.
@@ -30,6 +33,11 @@ pub struct Drain {
     /// The users of its volumes that had all their instances at the start. Each move waits for them.
     pub serving: BTreeSet<Path>,
     pub stage: DrainStage,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub discarded: Discarded,
+    /// The number of times that it has requested the inspection of the agent's containers before its next step.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub inspections: u32,
 }
 
 /// What an operator can choose for a drain.
@@ -67,7 +75,8 @@ impl Drain {
     /// Returns a drain in its first stage.
     pub fn new(agent: AgentId, options: DrainOptions) -> Self {
         let (serving, stage) = (BTreeSet::new(), DrainStage::Starting);
-        Self { agent, options, was_deactivated: false, serving, stage }
+        let discarded = Discarded::default();
+        Self { agent, options, was_deactivated: false, serving, stage, discarded, inspections: 0 }
     }
 }
 

@@ -3,6 +3,7 @@
 //! The agent stays active during the moves, so that a service which crashes can restart on its volumes.
 
 mod plan;
+mod removal;
 mod tasks;
 
 use std::sync::Arc;
@@ -13,6 +14,8 @@ use statemachine::agent::{Deactivate, DrainAgent, Reactivate};
 use self::plan::{Forecast, forecast, transfer_of};
 pub use self::tasks::draining_waits;
 use super::driver::{Action, Context, Driver, Move};
+use super::host::images;
+use super::host::inspection::{Inspection, Progress};
 use super::request::{Admitted, Earlier};
 use super::wait::{Done, Wait};
 use crate::host::View;
@@ -41,7 +44,21 @@ impl Drain {
     }
 
     fn to(&self, stage: DrainStage, actions: Vec<Action>) -> Move {
-        Move::to(Work::Drain(Self { stage, ..self.clone() }), actions)
+        Move::to(Work::Drain(Self { stage, inspections: 0, ..self.clone() }), actions)
+    }
+
+    fn inspection(&self) -> Inspection<'_> {
+        // A drain that may stop services does not wait for them. A container with files then stays on the host.
+        let agents = std::slice::from_ref(&self.agent);
+        let agents = if self.options.stops_services { &agents[..0] } else { agents };
+        Inspection { agents, discarded: &self.discarded, requests: self.inspections }
+    }
+
+    /// Returns the wait for the pushed images of an agent that is to be marked gone. It precedes everything else.
+    fn image_wait(&self, context: Context<'_>) -> Result<Option<Wait>, String> {
+        let agent = context.view.cluster.agents.get(&self.agent);
+        let agent = agent.filter(|_| self.options.mark_gone && self.stage == DrainStage::Starting);
+        agent.map_or(Ok(None), |agent| images::wait(agent, images::copies(context, agent)))
     }
 
     /// Iterates over the services that served at the start, and lack instances now.
@@ -60,8 +77,18 @@ impl Drain {
 
     /// Starts the next move, or else drains the agent. It does nothing that the plan has not announced.
     fn proceed(&self, context: Context<'_>) -> Result<Option<Move>, Rejection> {
-        if self.other_transfer(context).is_some() {
+        if self.other_transfer(context).is_some()
+            || self.image_wait(context).map_err(Rejection::Conflict)?.is_some()
+        {
             return Ok(None);
+        }
+        match self.inspection().progress(context) {
+            Progress::Request(actions) => {
+                let work = Self { inspections: self.inspections + 1, ..self.clone() };
+                return Ok(Some(Move::to(Work::Drain(work), actions)));
+            }
+            Progress::Pending => return Ok(None),
+            Progress::Passed => {}
         }
         let Forecast { plan, moves, .. } =
             forecast(self, context.state, context.view).map_err(Rejection::Conflict)?;
@@ -72,7 +99,9 @@ impl Drain {
             )));
         }
         let Some(transfer) = moves.into_iter().next() else {
-            return Ok(Some(self.to(DrainStage::Draining, vec![Action::cluster(self.command())])));
+            let command =
+                DrainAgent { mark_gone: self.delegates_removal(context), ..self.command() };
+            return Ok(Some(self.to(DrainStage::Draining, vec![Action::cluster(command)])));
         };
         let (numbers, action) = context.start_transfers(vec![transfer])?;
         Ok(numbers.first().map(|number| self.to(DrainStage::Moving(*number), vec![action])))
@@ -122,6 +151,7 @@ impl Driver for Drain {
 
     fn stage(&self) -> &'static str {
         match self.stage {
+            DrainStage::Starting | DrainStage::Recovering if self.inspections > 0 => "inspecting",
             DrainStage::Starting => "starting",
             DrainStage::Moving(_) => "moving",
             DrainStage::Recovering => "recovering",
@@ -134,7 +164,9 @@ impl Driver for Drain {
         let agent = agent.map_err(|cause| Rejection::Conflict(cause.to_string()))?;
         let target = Target::Agent { id: agent.id, hostname: agent.description.hostname.clone() };
         let running = state.operations.drain_of(self.agent);
-        if let Some((operation, _)) = running.filter(|(_, drain)| drain.options == self.options) {
+        let is_same =
+            |drain: &Self| (drain.options, &drain.discarded) == (self.options, &self.discarded);
+        if let Some((operation, _)) = running.filter(|(_, drain)| is_same(drain)) {
             let (plan, work) = ((*operation.plan).clone(), operation.work.clone());
             return Ok(Admitted { target, plan, work, earlier: Earlier::Joined(operation.number) });
         }
@@ -205,7 +237,10 @@ impl Driver for Drain {
             }
             DrainStage::Draining => Ok(match &agent.drain {
                 None => Some(Move::end(Verdict::Cancelled("the agent was reactivated".into()))),
-                Some(drain) if drain.runs() => self.stop_unplaceable(context),
+                Some(drain) if drain.runs() => self
+                    .stop_unplaceable(context)
+                    .or_else(|| drain.mark_gone.then(|| self.resume_removal(context))?),
+                Some(_) if self.options.mark_gone => Some(self.remove(context)?),
                 Some(_) => Some(Move::end(Verdict::Succeeded)),
             }),
         }
@@ -223,6 +258,8 @@ impl Driver for Drain {
                     .map(transfer_wait)
                     .into_iter()
                     .chain(services)
+                    .chain(self.image_wait(context).ok().flatten())
+                    .chain(self.inspection().waits(context))
                     .collect()
             }
             DrainStage::Moving(number) => {
@@ -246,6 +283,12 @@ impl Driver for Drain {
                 let volumes = transfer.volumes.iter().map(|(volume, _)| volume.describe());
                 moved.extend(volumes.map(|volume| Done::Moved { volume, host: host.clone() }));
             }
+        }
+        for service in state.services.values() {
+            let is_kept = service.dormant_replicas().any(|(last, replica)| {
+                last.agent == self.agent && replica.is_rescued && replica.has_files()
+            });
+            moved.extend(is_kept.then(|| Done::ContainerKept(service.id.clone())));
         }
         moved
     }

@@ -9,10 +9,12 @@ use statemachine::resources::Resources;
 
 use crate::drain::{Departure, Treatment, departures};
 use crate::host::View;
-use crate::model::operations::{Drain, Effect, Plan};
+use crate::model::operations::{Drain, Effect, HostData, Plan};
 use crate::model::{Path, Scale, Service, State, Workload};
+use crate::operations::host::data::{check_named, only_copies};
 use crate::placement::{Demand, Requirement, Source, available, explain, simulate};
 use crate::preemption::select;
+use crate::services::keeps_containers;
 use crate::volumes::transfers::plan_move;
 use crate::volumes::units::{Part, Unit, units};
 
@@ -68,6 +70,15 @@ pub(super) fn forecast(drain: &Drain, state: &State, view: View<'_>) -> Result<F
             obstacles.join("; ")
         ));
     }
+    if drain.options.mark_gone {
+        let mut lost = only_copies(state, view, drain.agent);
+        lost.retain(|data| {
+            !matches!(data, HostData::Volume(name) if effects.contains(&Effect::VolumeMoved(name.clone())))
+        });
+        check_named(&lost, &drain.discarded)?;
+        effects.extend(lost.into_iter().map(Effect::DataLost));
+    }
+    effects.extend(drain.inspection().given_up(state, view).into_iter().map(Effect::DataLost));
     // They can launch tasks on the agent until its volumes have moved.
     let has_frameworks = view.cluster.frameworks.keys().any(|id| Some(*id) != state.framework);
     effects.extend(has_frameworks.then_some(Effect::TasksKilled));
@@ -95,13 +106,12 @@ impl Planner<'_> {
         for unit in all.iter().filter(|unit| unit.agent() == Some(self.drain.agent)) {
             let is_foreign = unit.parts.iter().any(|part| part.owner.is_empty());
             let stays = options.stops_services || is_foreign && !options.leaves_no_volume;
-            let effect = match (stays, options.mark_gone) {
-                (false, _) => Effect::VolumeMoved,
-                (true, false) => Effect::VolumeLeft,
-                (true, true) => Effect::VolumeDestroyed,
-            };
-            let data = unit.parts.iter().filter(|part| !part.is_marker()).flat_map(Part::volumes);
-            self.effects.extend(data.map(|volume| effect(volume.describe().into())));
+            let effect = if stays { Effect::VolumeLeft } else { Effect::VolumeMoved };
+            let data =
+                unit.parts.iter().filter(|part| !(part.is_marker() || stays && options.mark_gone));
+            self.effects.extend(
+                data.flat_map(Part::volumes).map(|volume| effect(volume.describe().into())),
+            );
             if stays {
                 continue;
             }
@@ -146,6 +156,7 @@ impl Planner<'_> {
         let (id, stops) = (service.id.clone(), self.drain.options.stops_services);
         let version = service.target().unwrap_or(&service.current);
         let is_unkept = service.needs_replicas()
+            && keeps_containers(self.view, self.drain.agent)
             && service.instances.values().any(|instance| {
                 instance.agent == self.drain.agent
                     && instance.replica.is_none()

@@ -40,7 +40,7 @@ fn withdrawn(state: &State, view: View<'_>, removal: &Removal) -> Result<State, 
             Action::Services(command) => services::decide(&after, view.now, 0, &command)?.events,
             Action::Jobs(command) => jobs::decide(&after, view, &command)?,
             Action::Record(event) => vec![*event],
-            Action::Cluster(_) => Vec::new(),
+            Action::Cluster(_) | Action::Inspect(_) => Vec::new(),
         };
         for event in &events {
             apply(&mut after, view.now, event);

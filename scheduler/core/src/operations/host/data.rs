@@ -1,0 +1,115 @@
+//! The rule that a host with the only copy of any data is removed only by a request that names that data.
+
+use std::collections::BTreeSet;
+
+use statemachine::AgentId;
+
+use crate::host::View;
+use crate::model::operations::{Discarded, HostData};
+use crate::model::{Job, Run, Service, State};
+use crate::services::Rejection;
+use crate::volumes::targets::silent_agents;
+use crate::volumes::transfers::is_connected;
+use crate::volumes::units::{Part, Purpose, units};
+
+/// The maximum number of items that a rejection names.
+const NAMED_MAX: usize = 20;
+
+/// Returns whether an agent is connected, and its instances are in contact.
+pub(in crate::operations) fn is_reachable(state: &State, view: View<'_>, agent: AgentId) -> bool {
+    is_connected(view.cluster, agent) && !silent_agents(state).contains(&agent)
+}
+
+/// Returns whether a task of a job is running on an agent, or has run there for a retained run with a successful index.
+fn has_results(job: &Job, agent: AgentId) -> bool {
+    let has = |run: &Run| {
+        run.running.values().any(|attempt| attempt.agent == agent)
+            || run.succeeded > 0
+                && (run.trail.agents().any(|own| own == agent)
+                    || run.results.iter().any(|attempt| attempt.agent == agent))
+    };
+    job.active.values().chain(&job.history).any(|run| has(run))
+        || job.archive.values().filter_map(|run| run.open()).any(|run| has(&run))
+}
+
+/// Returns whether a service has files on an agent that are in no volume. Running containers must be inspected instead.
+fn has_files(state: &State, service: &Service, agent: AgentId) -> bool {
+    let mut replicas = service.replicas().filter(|(instance, _)| instance.agent == agent);
+    replicas.any(|(_, replica)| {
+        service.current.spec.has_homes()
+            || replica.is_rescued && replica.has_files()
+            || replica.has_data && !state.retained.contains_key(&replica.id)
+    })
+}
+
+/// Lists the data that would be lost with an agent.
+pub(in crate::operations) fn only_copies(
+    state: &State,
+    view: View<'_>,
+    agent: AgentId,
+) -> BTreeSet<HostData> {
+    let all = units(state, view.cluster);
+    let parts = all.iter().flat_map(|unit| &unit.parts);
+    let volumes = parts
+        .filter(|part| part.agent == Some(agent) && part.purpose != Purpose::Tmpfs)
+        .flat_map(Part::volumes)
+        .map(|volume| HostData::Volume(volume.describe().into()));
+    let copies = state.inventories.get(&agent).into_iter().flat_map(|known| &known.copies);
+    let jobs = state.jobs.values().filter(|job| !job.is_removed && has_results(job, agent));
+    let services = state.services.values().filter(|own| !own.is_removed);
+    let services = services.filter(|service| has_files(state, service, agent));
+    volumes
+        .chain(copies.map(|(id, volume)| HostData::Copy { id: id.clone(), volume: volume.clone() }))
+        .chain(jobs.map(|job| HostData::Results(job.name.clone())))
+        .chain(services.map(|service| HostData::Files(service.id.clone())))
+        .collect()
+}
+
+/// Rejects the loss of data that the request has not named.
+pub(in crate::operations) fn check_named(
+    lost: &BTreeSet<HostData>,
+    discarded: &Discarded,
+) -> Result<(), String> {
+    let unnamed: Vec<&HostData> = lost.iter().filter(|data| !discarded.covers(data)).collect();
+    if unnamed.is_empty() {
+        return Ok(());
+    }
+    let (shown, rest) = unnamed.split_at(unnamed.len().min(NAMED_MAX));
+    let listed: Vec<String> = shown.iter().map(ToString::to_string).collect();
+    let more = if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
+    let flags: Vec<String> =
+        shown.iter().map(|data| format!("--discard '{}'", data.name())).collect();
+    let remedies: BTreeSet<&str> = unnamed.iter().map(|data| remedy(data)).collect();
+    Err(format!(
+        "the host has the only copy of {}{more}; {}, or give that data up with {}",
+        listed.join(", "),
+        Vec::from_iter(remedies).join(", "),
+        flags.join(" ")
+    ))
+}
+
+fn remedy(data: &HostData) -> &'static str {
+    match data {
+        HostData::Volume(_) => "move persistent volumes with `mesolith node drain`",
+        HostData::Copy { .. } => "check kept copies with `mesolith backup copies`",
+        HostData::Results(_) => "save results with `mesolith job fetch`",
+        HostData::Files(_) => "copy the files out of the service's containers",
+    }
+}
+
+/// Applies the rule to a call of Mesos's API, which cannot name data. The volumes of frameworks are lost as in Mesos, and
+/// so is everything on an agent that is out of contact, unless the call drains it.
+pub fn check_mesos_removal(
+    state: &State,
+    view: View<'_>,
+    agent: AgentId,
+    is_drain: bool,
+) -> Result<(), Rejection> {
+    if !is_drain && !is_reachable(state, view, agent) {
+        return Ok(());
+    }
+    let mut lost = only_copies(state, view, agent);
+    lost.retain(|data| !matches!(data, HostData::Volume(name) if !name.starts_with('/')));
+    check_named(&lost, &Discarded::default())
+        .map_err(|cause| Rejection::Conflict(format!("{cause} of `mesolith agent gone`")))
+}
