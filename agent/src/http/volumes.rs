@@ -223,7 +223,7 @@ pub(super) async fn import(api: &Api, caller: &Caller, request: Request<Incoming
         let imported = transfer.and_then(|it| {
             extract((&work_dir, &data), &it, &query, &mut reader)?;
             if let Some(directories) = directories {
-                directories.set_lacks_data(&it.volume, false).map_err(|error| failed(&error))?;
+                directories.record_import(&it.volume).map_err(|error| failed(&error))?;
             }
             Ok(())
         });

@@ -55,8 +55,8 @@ pub struct Reported {
     pub role: String,
     /// `None` for a new volume, and for one of a framework.
     pub record: Option<Record>,
-    /// Whether an operator has created its directory on a replaced disk, in order to start empty.
-    pub is_recreated: bool,
+    /// Whether an operator has imported its files, or has created its directory on a replaced disk in order to start empty.
+    pub is_chosen: bool,
 }
 
 impl Reported {

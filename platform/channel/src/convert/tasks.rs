@@ -45,7 +45,7 @@ fields!(replica::ReplicaStatus => ReplicaStatus { id, number, container, has_dat
 fields!(replica::Unclaimed => Unclaimed { volumes });
 
 fields!(volume::Advance => VolumeAdvance { record, required });
-fields!(volume::Reported => ReportedVolume { id, role, record, is_recreated });
+fields!(volume::Reported => ReportedVolume { id, role, record, is_chosen });
 fields!(volume::Record => VolumeRecord { id, role, owner, kind, origin, host, generation });
 variants!(volume::Owner => VolumeOwner in volume_owner {
     Instance { service, index },

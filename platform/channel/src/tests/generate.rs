@@ -173,7 +173,7 @@ impl Generator {
                     id: any.text(),
                     role: any.text(),
                     record: any.maybe(Self::volume_record),
-                    is_recreated: any.flag(),
+                    is_chosen: any.flag(),
                 }),
             },
             0 => Notice::SlotsProgressed { framework, reports: self.list(Self::slot) },

@@ -21,7 +21,7 @@ impl Agent {
             id: id.clone(),
             role: role.clone(),
             record: self.records.get(id).cloned(),
-            is_recreated: false,
+            is_chosen: false,
         };
         let volumes: Vec<_> = self.volumes.keys().map(report).collect();
         if !volumes.is_empty() {

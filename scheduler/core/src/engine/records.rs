@@ -55,7 +55,7 @@ impl Step<'_> {
         let (instance, generation) = (record.id, copy.generation());
         let known = generations(&self.scheduler.state, instance, &copy.id);
         let is_first = known.is_none();
-        let is_chosen = copy.is_recreated && agent == record.agent;
+        let is_chosen = copy.is_chosen && agent == record.agent;
         let is_counted = |it: &Generations| {
             it.copies.get(&agent) == Some(&generation) && (it.is_accepted || !is_chosen)
         };

@@ -39,7 +39,7 @@ impl Records {
                 id: id.to_string(),
                 role: role.to_string(),
                 record: self.0.get(&**id).cloned(),
-                is_recreated: false,
+                is_chosen: false,
             })
             .collect();
         self.0.retain(|id, _| volumes.iter().any(|it| it.id == *id));

@@ -167,7 +167,7 @@ fn a_directory_that_an_operator_has_created_on_a_replaced_disk_is_accepted() {
     let mut site = Site::new(running(database(1, 100)));
     let owner = site.owner();
     let (id, lost) = site.disks[owner.0 as usize].0.pop_first().expect("a record");
-    let volumes = vec![Reported { id, role: lost.role, record: None, is_recreated: true }];
+    let volumes = vec![Reported { id, role: lost.role, record: None, is_chosen: true }];
     site.harness.notify(owner, |_| Notice::VolumesListed { volumes });
     assert_eq!(site.serving_on(), [owner]);
     assert!(site.generations()[0] > lost.generation);

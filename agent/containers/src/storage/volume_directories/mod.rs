@@ -363,7 +363,7 @@ impl VolumeDirectories {
                 return Err(io::Error::other(why));
             }
             Some(Some(id)) if *id != disk.id && !self.is_expected(volume) => {
-                self.mark_recreated(volume)?;
+                self.mark_chosen(volume)?;
             }
             Some(None) if !volume.disk.is_work_dirs() && !directory.exists() => {
                 let directory = volume.directory(&self.work_dir);

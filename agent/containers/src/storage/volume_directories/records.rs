@@ -15,14 +15,15 @@ use tokio::sync::watch;
 
 use super::disk::DISK;
 use super::{VolumeDirectories, lock};
+use crate::storage::root_volumes;
 use crate::storage::volume_paths::{DiskPath, VolumePath};
 
 /// The directory, in a disk's `volumes`, that has a record at each volume's place.
 const RECORDS: &str = ".records";
 /// The file in it to which a record is written first. Work on one disk is serialized.
 const DRAFT: &str = "draft";
-/// The content of a record's file while its volume [is recreated](Reported::is_recreated).
-const RECREATED: &[u8] = b"recreated";
+/// The content of a record's file while its volume [is chosen](Reported::is_chosen).
+const CHOSEN: &[u8] = b"chosen";
 
 /// The volumes whose directories exist, with their records.
 pub type Records = BTreeMap<Volume, Reported>;
@@ -59,7 +60,7 @@ impl VolumeDirectories {
         let work = self.state_of(&volume.disk);
         let _done = lock(&work.done);
         let found = self.load_record(volume)?;
-        if found.is_recreated || found.generation() >= *required {
+        if found.is_chosen || found.generation() >= *required {
             return Ok(());
         }
         Err(io::Error::other(format!(
@@ -83,9 +84,21 @@ impl VolumeDirectories {
         Ok(())
     }
 
+    /// Records that a volume has the files that an operator has imported. They are its newest data, whatever it had before.
+    pub fn record_import(&self, volume: &Volume) -> io::Result<()> {
+        self.set_lacks_data(volume, false)?;
+        let work = self.state_of(&volume.disk);
+        let _done = lock(&work.done);
+        if self.is_in_place(volume) {
+            self.mark_chosen(volume)?;
+            self.load_record(volume)?;
+        }
+        Ok(())
+    }
+
     /// Records that an operator has created a volume's directory on a replaced disk.
-    pub(super) fn mark_recreated(&self, volume: &Volume) -> io::Result<()> {
-        self.store(volume, RECREATED)
+    pub(super) fn mark_chosen(&self, volume: &Volume) -> io::Result<()> {
+        self.store(volume, CHOSEN)
     }
 
     fn store(&self, volume: &Volume, content: &[u8]) -> io::Result<()> {
@@ -125,9 +138,10 @@ impl VolumeDirectories {
             id: volume.id.clone(),
             role: volume.role.clone(),
             record: serde_json::from_slice(&content).ok(),
-            is_recreated: content == RECREATED,
+            is_chosen: content == CHOSEN,
         };
-        if self.is_in_place(volume) {
+        // A copy whose data has not arrived reports that when it is mounted.
+        if self.is_in_place(volume) && self.check_data(volume).is_ok() {
             self.records.send_if_modified(|all| {
                 all.insert(volume.clone(), found.clone()).as_ref() != Some(&found)
             });
@@ -136,11 +150,13 @@ impl VolumeDirectories {
     }
 
     /// Returns whether a volume's directory exists on the disk that it was last found on. A disk that is not mounted must not
-    /// look like a copy without a record.
+    /// look like a copy without a record. A volume in a disk's root leaves no place for one.
     fn is_in_place(&self, volume: &Volume) -> bool {
         let known = lock(&self.volume_list).existing.get(volume).and_then(|it| it.disk.clone());
         let present = || fs::read_to_string(volume.disk.volumes(&self.work_dir).join(DISK)).ok();
-        volume.directory(&self.work_dir).exists() && (known.is_none() || known == present())
+        root_volumes::contains(&self.work_dir, volume).is_ok_and(|is_root| !is_root)
+            && volume.directory(&self.work_dir).exists()
+            && (known.is_none() || known == present())
     }
 
     fn record_of(&self, volume: &Volume) -> PathBuf {

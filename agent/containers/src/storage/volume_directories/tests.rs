@@ -343,7 +343,7 @@ fn a_volume_continues_on_a_replaced_disk_only_on_request() {
     fs::remove_file(fixture.file("a")).expect("removed");
     agent.find(&a).expect("it starts empty");
     agent.check_generation(&a, &[("a".to_owned(), 5)].into()).expect("that was requested");
-    let reported: Vec<_> = agent.records().borrow().values().map(|it| it.is_recreated).collect();
+    let reported: Vec<_> = agent.records().borrow().values().map(|it| it.is_chosen).collect();
     assert_eq!(reported, [true]);
 
     let roles = work.join("volumes").join(ARRIVALS).join("restore").join(ARRIVAL_ROLES);
@@ -380,5 +380,9 @@ fn a_copy_that_is_older_than_its_launch_is_neither_mounted_nor_advanced() {
     }
     agent.check_generation(&volume, &[("a".to_owned(), 5)].into()).expect("the newest copy");
     agent.check_generation(&volume, &[("a".to_owned(), 6)].into()).expect_err("an older copy");
+    agent.record_import(&volume).expect("recorded");
+    agent.check_generation(&volume, &[("a".to_owned(), 6)].into()).expect("the imported files");
+    agent.set_lacks_data(&volume, true).expect("marked");
+    assert!(fixture.agent(&[("a", 1)]).records().borrow().is_empty(), "it is no older copy");
     assert_eq!(reported(2), 0, "the record ends with its volume");
 }

@@ -8,7 +8,7 @@ use statemachine::{AgentId, Time};
 use crate::host::View;
 use crate::model::{Generations, State};
 use crate::reconciliation::RESTORE_GRACE_MS;
-use crate::volumes::holding::Holding;
+use crate::volumes::holding::{Holding, lost_history_end};
 
 /// Why no empty volume is created after a restore, with the remedy.
 pub(crate) const UNCONFIRMED: &str = "the masters were restored, and a host that joined after their backup may have its data; \
@@ -47,7 +47,9 @@ pub(crate) fn unreported_copy(
 ) -> Option<AgentId> {
     state.restored_at?;
     let others = view.cluster.agents.values().filter(|agent| {
-        agent.id != own.agent.id && agent.adoption.is_some() && agent.connection.is_connected()
+        agent.id != own.agent.id
+            && lost_history_end(view.cluster, agent).is_some()
+            && agent.connection.is_connected()
     });
     let mut copies = others.filter(|agent| Holding::on(agent, own.labels).is_some());
     let unreported =
