@@ -222,9 +222,7 @@ pub(super) async fn import(api: &Api, caller: &Caller, request: Request<Incoming
         let imported = transfer.and_then(|it| {
             let copy = extract((&work_dir, &data, host.as_deref()), &it, &query, &mut reader)?;
             if let Some(host) = host {
-                host.directories
-                    .set_lacks_data(&it.volume, false)
-                    .map_err(|error| failed(&error))?;
+                host.directories.record_import(&it.volume).map_err(|error| failed(&error))?;
             }
             Ok(copy)
         });
