@@ -120,7 +120,7 @@ fn report(target: &FirstMaster, recovery: &Recovery, json: bool) -> anyhow::Resu
         );
     }
     say(
-        "once all agents have reconnected, run `mesolith backup confirm-restore`; new volumes, and all users but administrators, wait for that",
+        "once all agents have reconnected, run `mesolith backup confirm-restore`; new volumes and other users wait for that",
     );
     Ok(code)
 }
