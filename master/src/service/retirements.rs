@@ -6,6 +6,7 @@ use controllers::Adapter;
 use controllers::retirements::{Order, Outcome, ReportedCopy, Reports, Retirements};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
+use scheduler_core::volumes::kept::Cause;
 use scheduler_core::{State, View};
 
 use super::backups::conflicts;
@@ -32,7 +33,9 @@ impl Adapter<Retirements> for RetirementAdapter {
                     let kept = conflicts::kept(agent, id, copy);
                     ReportedCopy {
                         name: kept.describe(state, &[]).1.into(),
-                        is_left_over: copy.arrival.is_none() && copy.expires_ms.is_some(),
+                        is_left_over: kept.cause == Cause::Transfer
+                            && copy.arrival.is_none()
+                            && copy.expires_ms.is_some(),
                         id: kept.id,
                         volume: kept.volume,
                     }

@@ -38,7 +38,7 @@ pub struct ReportedCopy {
     /// The persistence id of its volume, and the name that users know.
     pub volume: Arc<str>,
     pub name: Arc<str>,
-    /// Whether the volume has left the agent. Otherwise other data has replaced the copy, or conflicts with it.
+    /// Whether the volume has left the agent. Otherwise the copy has destroyed, replaced or conflicting data.
     pub is_left_over: bool,
 }
 
