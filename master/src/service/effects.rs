@@ -20,7 +20,7 @@ use crate::leader::{Decided, Outgoing, Release, ReplyTo};
 use crate::service::master::Master;
 use crate::service::scheduler::events;
 use crate::views::operator;
-use crate::wire::convert::kill::kill_policy;
+use crate::wire::convert::kill::kill;
 use crate::wire::convert::launch::LaunchEncoder;
 use crate::wire::convert::{agent, framework, resources, task, time_info};
 
@@ -196,18 +196,10 @@ pub(crate) fn directive_message(state: &State, directive: Directive) -> to_agent
             to_agent::Message::LaunchGroup(Box::new(group))
         }
         Directive::Kill { framework, task, policy, max_grace_ns } => {
-            let framework_id = wire_id(framework);
-            let task_id = task.to_string();
-            let known = state.tasks.get(&TaskKey { framework, task });
-            let kill_policy = kill_policy(known.map(AsRef::as_ref), &policy, max_grace_ns);
-            let is_permanent =
-                crate::wire::convert::decode_own::<agents::OwnKillPolicy>(&policy).is_permanent;
-            to_agent::Message::Kill(agents::Kill {
-                framework_id,
-                task_id,
-                kill_policy,
-                is_permanent,
-            })
+            let key = TaskKey { framework, task };
+            let known = state.tasks.get(&key).map(AsRef::as_ref);
+            let ids = (wire_id(framework), key.task.to_string());
+            to_agent::Message::Kill(kill(ids, known, &policy, max_grace_ns))
         }
         Directive::Leave { reason } => refused(&reason),
         Directive::Acknowledge { framework, task, update } => {

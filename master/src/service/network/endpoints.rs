@@ -17,12 +17,7 @@ use task_preparation::replica;
 
 use crate::wire::convert::decode_own;
 
-/// Returns the address of a task on the cluster network, once it has reported one, and until it terminates.
-pub(crate) fn container_address(cluster: &statemachine::State, task: &TaskKey) -> Option<Ipv4Addr> {
-    reported(cluster, task).map(|(address, _)| address)
-}
-
-/// Like [`container_address`], with the id of the container that has the address.
+/// Returns the address of a task on the cluster network and the id of its container, from their report until it terminates.
 fn reported(cluster: &statemachine::State, task: &TaskKey) -> Option<(Ipv4Addr, String)> {
     let task = cluster.tasks.get(task).filter(|it| !it.state.is_terminal())?;
     task.statuses.iter().rev().find_map(|status| {

@@ -1,17 +1,30 @@
 //! Converts kill policies.
 
+use protocol::agents::{Kill, OwnKillPolicy};
 use protocol::v1::{DurationInfo, KillPolicy, TaskInfo};
 use statemachine::task::Task;
 
 use super::decode_own;
 
+/// Builds the message that kills a task, from its journaled policy.
+pub(crate) fn kill(
+    (framework_id, task_id): (String, String),
+    task: Option<&Task>,
+    policy: &[u8],
+    max_grace_ns: Option<u64>,
+) -> Kill {
+    let is_permanent = decode_own::<OwnKillPolicy>(policy).is_permanent;
+    Kill {
+        framework_id,
+        task_id,
+        kill_policy: kill_policy(task, policy, max_grace_ns),
+        is_permanent,
+    }
+}
+
 /// Returns the kill policy to send to the agent, or `None` for the task's own. On a draining agent the grace period is
 /// capped at `max_grace_ns`, which is also its default.
-pub(crate) fn kill_policy(
-    task: Option<&Task>,
-    given: &[u8],
-    max_grace_ns: Option<u64>,
-) -> Option<KillPolicy> {
+fn kill_policy(task: Option<&Task>, given: &[u8], max_grace_ns: Option<u64>) -> Option<KillPolicy> {
     let given: Option<KillPolicy> = (!given.is_empty()).then(|| decode_own(given));
     let given = given.filter(|policy| policy.grace_period.is_some());
     let Some(max) = max_grace_ns else { return given };

@@ -23,13 +23,6 @@ pub fn decide(
     let running = |id: &Uuid| {
         state.deployments.get(id).ok_or_else(|| Rejection::NotFound(format!("deployment {id}")))
     };
-    if let Command::Platform(command) = command {
-        super::namespaces::check(state, command)?;
-        super::routes::check_release(state, command)?;
-    }
-    let platform = |command: &platform_state::Command| -> Result<Vec<Event>, Rejection> {
-        Ok(state.platform.decide(now, command)?.into_iter().map(Event::Platform).collect())
-    };
     let events = match command {
         Command::Change(change) => return deploy(state, now, seed, change),
         // This predicts its deployment. The engine records the release itself.
@@ -65,33 +58,44 @@ pub fn decide(
         Command::SetPreemptible { role, priority } => {
             vec![Event::PreemptibilitySet { role: role.clone(), priority: *priority }]
         }
-        Command::Platform(platform_state::Command::Secrets(
-            upload @ StoreFile { uploader, .. },
-        )) => super::old_files::store(state, now, upload, uploader)?
-            .into_iter()
-            .map(Event::Platform)
-            .collect(),
-        Command::Platform(platform_state::Command::Secrets(command)) => {
-            return super::secrets::decide(state, now, seed, command);
-        }
-        Command::Platform(platform_state::Command::Images(command)) => {
-            super::pushed::decide(state, now, command)?
-        }
-        Command::Platform(platform_state::Command::Projects(DeleteProject { project })) => {
-            super::purge::decide(state, now, project)?
-        }
-        Command::Platform(platform_state::Command::Backups(RecordVerification { at, expired })) => {
-            let expired = super::releases::spare_snapshots(state, *at, expired);
-            platform(&RecordVerification { at: *at, expired }.into())?
-        }
-        Command::Platform(platform_state::Command::Backups(ExpireBackups { numbers })) => {
-            let numbers = super::releases::spare_snapshots(state, now, numbers);
-            platform(&ExpireBackups { numbers }.into())?
-        }
-        Command::Platform(command) => platform(command)?,
+        Command::Platform(command) => return decide_platform(state, now, seed, command),
         Command::ResetBackoff(id) => {
             vec![Event::BackoffChanged { service: find(state, id)?.id.clone(), backoff: None }]
         }
+    };
+    Ok(Decision { events, reply: Reply::Done })
+}
+
+/// Decides a command of the platform, with the checks that need the services and jobs.
+fn decide_platform(
+    state: &State,
+    now: Time,
+    seed: u64,
+    command: &platform_state::Command,
+) -> Result<Decision, Rejection> {
+    use platform_state::Command::{Backups, Images, Projects, Secrets};
+    super::namespaces::check(state, command)?;
+    super::routes::check_release(state, command)?;
+    let platform = |command: &platform_state::Command| -> Result<Vec<Event>, Rejection> {
+        Ok(state.platform.decide(now, command)?.into_iter().map(Event::Platform).collect())
+    };
+    let events = match command {
+        Secrets(upload @ StoreFile { uploader, .. }) => {
+            let stored = super::old_files::store(state, now, upload, uploader)?;
+            stored.into_iter().map(Event::Platform).collect()
+        }
+        Secrets(command) => return super::secrets::decide(state, now, seed, command),
+        Images(command) => super::pushed::decide(state, now, command)?,
+        Projects(DeleteProject { project }) => super::purge::decide(state, now, project)?,
+        Backups(RecordVerification { at, expired }) => {
+            let expired = super::releases::spare_snapshots(state, *at, expired);
+            platform(&RecordVerification { at: *at, expired }.into())?
+        }
+        Backups(ExpireBackups { numbers }) => {
+            let numbers = super::releases::spare_snapshots(state, now, numbers);
+            platform(&ExpireBackups { numbers }.into())?
+        }
+        other => platform(other)?,
     };
     Ok(Decision { events, reply: Reply::Done })
 }

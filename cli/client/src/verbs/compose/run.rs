@@ -170,17 +170,10 @@ impl Run {
             say(&format!("the job is {id}"));
             return job::start(leader, &id, "", true).await;
         }
-        attend(
-            leader,
-            &id,
-            Console {
-                has_input: self.interactive,
-                is_terminal,
-                is_attached: false,
-                handles_signals: false,
-            },
-        )
-        .await
+        let has_input = self.interactive;
+        let console =
+            Console { has_input, is_terminal, is_attached: false, handles_signals: false };
+        attend(leader, &id, console).await
     }
 
     fn one_off(&self) -> anyhow::Result<OneOff> {

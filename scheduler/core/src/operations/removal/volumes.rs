@@ -59,8 +59,17 @@ pub(super) fn select(
         destroyed
             .extend(others.into_iter().filter(|it| it.service.parent().as_ref() == Some(&project)));
     } else if matches!(selection.volumes, Volumes::Own(_)) {
-        let own: Vec<_> =
-            others.iter().filter(|it| belongs_to(state, &removal.services, it)).collect();
+        // An earlier removal has retained the volumes of the replicas of a service in the files.
+        let is_left = |it: &Listed| {
+            let mut declared = selection.declared.iter().flatten();
+            !is_partial
+                && state.service(&it.service).is_none()
+                && declared.any(|name| project.join(name).is_ok_and(|id| id == it.service))
+        };
+        let own: Vec<_> = others
+            .iter()
+            .filter(|it| belongs_to(state, &removal.services, it) || is_left(it))
+            .collect();
         // An anchor returns the next instance to the files in its host paths.
         let is_anchored = |volume: &Listed| {
             own.iter()
