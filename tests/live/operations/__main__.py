@@ -8,8 +8,7 @@ from pathlib import Path
 from contained import private_hosts
 from rollouts.programs import save_images
 
-from operations import generate
-from operations.play import Project
+from operations import failover, generate, incidents
 from operations.site import Site
 
 
@@ -17,10 +16,11 @@ def main(mesolith: str, directory: Path, seeds: list[int]) -> None:
     sequences = {seed: generate.sequence(seed) for seed in seeds} or dict(enumerate(generate.SAMPLES))
     with private_hosts(mesolith, directory, 3) as hosts:
         save_images(hosts.registry, False)
-        site, failed, counts = Site(hosts), [], Counter()
+        has_failover = any(map(generate.has_failover, seeds))
+        site, failed, counts = Site(hosts, has_failover), [], Counter()
         # A drain, a lost host and the repository concern the whole cluster, so one sequence runs at a time.
         for number, steps in sequences.items():
-            project = Project(site, number)
+            project = (failover if has_failover else incidents).Sequence(site, number)
             try:
                 project.play(steps)
                 print(f"  {project.name} passes: {dict(project.counts)}", flush=True)

@@ -5,10 +5,17 @@ from dataclasses import dataclass
 
 # An expiry takes minutes, because the shortest retention is one.
 WEIGHTS = {"up": 6, "fail": 4, "scale": 2, "down": 2, "recreate": 2, "backup": 5, "expire": 1, "restore": 5, "undo": 2, "file": 1,
-           "rollback": 6, "drain": 2, "relocate": 2, "lose": 2}
-VICTIMS = ("client", "master", "agent")
+           "rollback": 6, "drain": 2, "relocate": 2, "lose": 2, "refuse": 2, "race": 3, "reboot": 2, "cut": 1, "revert": 1, "retire": 1}
+FAILOVER_WEIGHTS = {"lose": 1, "shut_down": 1, "cut": 1, "successor_fails": 1}
+# The ways to define a service with data, apart from the project's named volumes.
+FORMATS = ("run", "marathon", "anonymous", "image")
+# A follower is a client that has submitted its operation.
+VICTIMS = ("client", "follower", "follower", "master", "agent")
 STEPS = (5, 9)
-INTERRUPTED_SHARE = 0.3
+INTERRUPTED_SHARE = 0.4
+UI_SHARE = 0.4
+# Every such seed has a database with `failover`.
+FAILOVER_PERIOD = 10
 
 
 @dataclass(frozen=True)
@@ -21,24 +28,46 @@ class Step:
     # The process that is killed, and when, as a share of the command's usual duration.
     victim: str | None = None
     moment: float = 0
+    # Whether it sends the requests of the web UI, if that has the command.
+    uses_ui: bool = False
+
+    @property
+    def is_disturbed(self) -> bool:
+        """Returns whether its fault may change its outcome."""
+        return self.victim not in (None, "follower")
+
+
+def formats(seed: int) -> list[str]:
+    return [FORMATS[seed % len(FORMATS)]]
+
+
+def has_failover(seed: int) -> bool:
+    return seed % FAILOVER_PERIOD == 0
 
 
 def sequence(seed: int) -> list[Step]:
     rng = random.Random(seed)
-    kinds = rng.choices(list(WEIGHTS), list(WEIGHTS.values()), k=rng.randint(*STEPS))
-    return [Step(kind, rng.random() < 0.6, rng.randrange(1000), rng.choice(VICTIMS) if rng.random() < INTERRUPTED_SHARE else None,
-                 round(rng.random(), 2)) for kind in kinds]
+    if has_failover(seed):
+        return [Step(kind) for kind in rng.choices(list(FAILOVER_WEIGHTS), list(FAILOVER_WEIGHTS.values()), k=2)]
+
+    def draw(kind: str) -> Step:
+        victim = rng.choice(VICTIMS) if rng.random() < INTERRUPTED_SHARE else None
+        return Step(kind, rng.random() < 0.6, rng.randrange(1000), victim, round(rng.random(), 2), not victim and rng.random() < UI_SHARE)
+
+    return [draw(kind) for kind in rng.choices(list(WEIGHTS), list(WEIGHTS.values()), k=rng.randint(*STEPS))]
 
 
-# Together, these have every kind but the expiry, and every victim.
+# Together, these have every victim, and every kind but the expiry and the slow faults of hosts.
 SAMPLES = [
     [
-        Step("up", True),
+        Step("up", True, uses_ui=True),
         Step("scale", choice=1),
-        Step("rollback", True),
+        Step("rollback", True, uses_ui=True),
         Step("fail", True),
         Step("rollback", True, victim="client", moment=0.5),
+        Step("race"),
     ],
-    [Step("backup"), Step("recreate"), Step("backup"), Step("restore"), Step("undo"), Step("relocate"), Step("file"), Step("down")],
-    [Step("backup", victim="master", moment=0.3), Step("drain", victim="agent", moment=0.4), Step("lose")],
+    [Step("backup"), Step("recreate", uses_ui=True), Step("backup"), Step("restore", victim="follower"), Step("undo"), Step("relocate"),
+     Step("file"), Step("down", victim="follower")],
+    [Step("backup", victim="master", moment=0.3), Step("drain", victim="agent", moment=0.4), Step("lose"), Step("refuse"), Step("reboot")],
 ]

@@ -5,16 +5,15 @@ import json
 import re
 import signal
 import time
-from collections import Counter
 from collections.abc import Collection
 from datetime import UTC, datetime
-from pathlib import Path
 from subprocess import CompletedProcess
 
 from daemons import wait
-from managed import Host
 
-from operations.generate import Step
+from operations.commands import Commands
+from operations.generate import Step, formats
+from operations.ledger import Ledger, Store
 from operations.model import Model, Rows, World
 from operations.site import TIMEOUT_SECONDS, Site
 
@@ -22,29 +21,32 @@ FIRST_PORT = 10_000
 SERVE = "mkdir -p /tmp/www; cd /tmp/www; echo $$RELEASE >release; ln -sf /data/rows rows; ln -sf /log/rows log; exec httpd -f -p 80"
 # Like a migration, a bad release changes the data before it fails.
 CRASH = "for it in /data/rows /log/rows; do grep -qx bad-$$RELEASE $$it || echo bad-$$RELEASE >>$$it; done; exit 1"
-ENDED = ("succeeded", "failed", "superseded", "cancelled")
 
 
 def timestamp(seconds: float) -> str:
     return datetime.fromtimestamp(seconds, UTC).isoformat(timespec="milliseconds")
 
 
-class Project:
+class Project(Commands):
     def __init__(self, site: Site, number: int) -> None:
-        self.site, self.name, self.port = site, f"shop{number}", FIRST_PORT + 2 * (number % 5000)
-        self.group, self.directory = f"/team/{self.name}", site.hosts.directory / "projects" / self.name
-        self.directory.mkdir(parents=True)
-        self.model, self.codes, self.writes, self.counts = Model(), 0, 0, Counter()
+        super().__init__(site, f"shop{number}")
+        self.port, self.model, self.codes, self.writes = FIRST_PORT + 2 * (number % 5000), Model(), 0, 0
+        self.ledger, self.stores = Ledger(site, self.group), [Store(site, self.name, form) for form in formats(number)]
         # Whether the product must accept a rollback that the model has a result for. Otherwise it may ask.
         self.is_plain = False
 
     def play(self, steps: list[Step]) -> None:
         self.up(Step("up"))
+        for store in self.stores:
+            store.deploy()
+            store.check()
         for step in steps:
             self.write()
             getattr(self, step.kind)(step)
             self.counts[step.kind] += 1
-            self.expect([self.model.world])
+            self.ledger.check(self.expect([self.model.world]).rows)
+            for store in self.stores:
+                store.check()
 
     def remove(self) -> None:
         """Leaves the cluster as the next sequence needs it, also after a failure."""
@@ -53,37 +55,8 @@ class Project:
                 host.start()
             self.site.hosts.cli("agent", "reactivate", host.name, check=False)
         self.compose(None, "down", "--volumes")
-
-    # Commands
-
-    def run(self, step: Step | None, *words: str, as_member: bool = True) -> CompletedProcess:
-        is_disturbed = bool(step and step.victim)
-        result = self.site.run(list(words), self.directory, step, self.owner() if is_disturbed else None, as_member)
-        self.counts["claims"] += result.returncode == 0
-        if is_disturbed and result.returncode != 0:
-            self.counts["interrupted"] += 1
-            self.settle()
-        return result
-
-    def compose(self, step: Step | None, *words: str) -> CompletedProcess:
-        return self.run(step, "compose", "--namespace=team", *words)
-
-    def insist(self, step: Step | None, *words: str, as_member: bool = True) -> bool:
-        """Runs a command that must succeed, again if it was interrupted. Returns whether the first attempt did."""
-        result = self.run(step, *words, as_member=as_member)
-        if result.returncode != 0:
-            assert step and step.victim, result
-            self.insist(None, *words, as_member=as_member)
-        return result.returncode == 0
-
-    def settle(self) -> None:
-        """Waits for the work that an interrupted command has left to the leader."""
-
-        def is_idle() -> bool:
-            transfers = self.site.get(f"backups?path={self.group}")["transfers"]
-            return all(it["phase"] in ("done", "failed") for it in transfers) and all(it["state"] in ENDED for it in self.releases())
-
-        wait("the leader's work", is_idle, TIMEOUT_SECONDS)
+        for store in self.stores:
+            store.remove()
 
     def define(self, is_bad: bool = False, rolls_back: bool = False) -> int:
         self.codes += 1
@@ -111,13 +84,6 @@ class Project:
 
     def times(self) -> list[float]:
         return sorted(it["atMs"] / 1000 for it in self.backups())
-
-    def on_disk(self, host: Host, place: str = "roles") -> list[Path]:
-        return list(host.work_dir.glob(f"agent/volumes/{place}/*/team_{self.name}.instance-*#data#group"))
-
-    def owner(self) -> Host | None:
-        names = {it["host"] for it in self.site.get("workloads/volumes")["volumes"] if it["service"] == self.group}
-        return next((it for it in self.site.agents if it.name in names), None)
 
     def look(self) -> World:
         """Returns the first complete response. Only a service that does not respond yet is asked again."""
@@ -151,11 +117,12 @@ class Project:
 
     def write(self) -> None:
         self.writes += 1
-        row, began = f"row-{self.writes}", time.time()
+        row, began = f"{self.name}-{self.writes}", time.time()
         # The container answers on its port a moment before the leader lists it as running.
         script = f"for it in /data/rows /log/rows; do grep -qx {row} $it || echo {row} >>$it; done 2>/dev/null"
         wait("the write", lambda: self.compose(None, "exec", "-T", "db", "sh", "-c", script).returncode == 0, TIMEOUT_SECONDS)
         self.model.change((*self.model.rows, row), began)
+        self.ledger.acknowledge(row)
 
     def up(self, step: Step) -> None:
         code, had_failed = self.define(), self.model.has_failed
@@ -163,6 +130,8 @@ class Project:
         self.model.release(code, step.with_data)
         self.is_plain = is_undisturbed and not had_failed
         self.expect([self.model.world])
+        if step.uses_ui:
+            self.check_same_definitions()
 
     def fail(self, step: Step) -> None:
         rolls_back, count, began = step.choice % 2 == 0, len(self.releases()), time.time()
@@ -171,13 +140,13 @@ class Project:
         assert result.returncode != 0, result
         self.settle()
         if len(self.releases()) == count:
-            assert step.victim, result
+            assert step.is_disturbed, result
             return
-        self.is_plain = not step.victim and not self.model.has_failed
+        self.is_plain = not step.is_disturbed and not self.model.has_failed
         self.model.fail(step.with_data)
         [directory] = self.on_disk(self.owner())
         rows = tuple((directory / "rows").read_text().split())
-        assert rows == (*self.model.rows, f"bad-{code}") or (step.victim and rows == self.model.rows), rows
+        assert rows == (*self.model.rows, f"bad-{code}") or (step.is_disturbed and rows == self.model.rows), rows
         self.model.change(rows, began)
         if not rolls_back:
             # The database is down until the operator acts.
@@ -187,13 +156,13 @@ class Project:
         before, after, began = self.model.world, self.model.after_rollback(step.with_data), time.time()
         count, words = len(self.releases()), ["rollback", *["--with-data"] * step.with_data]
         result = self.compose(step, *words)
-        if result.returncode != 0 and step.victim and len(releases := self.releases()) > count:
+        if result.returncode != 0 and step.is_disturbed and len(releases := self.releases()) > count:
             # The leader has the request. If the fault has failed its release, the operator repeats it.
             result = CompletedProcess(words, 0) if releases[0]["state"] == "succeeded" else self.compose(None, *words)
             assert result.returncode == 0, result
         if result.returncode != 0:
-            assert not is_down and (step.victim or not (after and self.is_plain)), result
-            self.counts["refused"] += not step.victim
+            assert not is_down and (step.is_disturbed or not (after and self.is_plain)), result
+            self.counts["refused"] += not step.is_disturbed
             self.expect([before])
             return
         assert after, f"no release or snapshot fits: {result}"
@@ -215,6 +184,7 @@ class Project:
         if destroys:
             wait("the destruction", lambda: not self.on_disk(owner), TIMEOUT_SECONDS)
             self.model.change((), time.time(), is_new_volume=True)
+            self.ledger.delete(self.ledger.rows)
         else:
             assert tuple((self.on_disk(owner)[0] / "rows").read_text().split()) == self.model.rows
         self.up(Step("up"))
@@ -254,7 +224,7 @@ class Project:
     def restore(self, step: Step) -> None:
         began = time.time()
         result, restored = self.start_restore(step)
-        assert result.returncode == 0 or step.victim, result
+        assert result.returncode == 0 or step.is_disturbed, result
         found = self.expect(restored if result.returncode == 0 else {*restored, self.model.world})
         # Every step follows a write, but a backup can have that too.
         if result.returncode == 0 or found != self.model.world:
@@ -268,7 +238,7 @@ class Project:
             self.write()
         began, after = time.time(), World(self.model.world.code, self.model.replaced)
         result = self.compose(step, "restore", "--undo")
-        assert result.returncode == 0 or step.victim, result
+        assert result.returncode == 0 or step.is_disturbed, result
         found = self.expect([after] if result.returncode == 0 else [after, self.model.world])
         if found == after:
             self.model.change(after.rows, began)
@@ -281,6 +251,7 @@ class Project:
         began = time.time()
         for path in ("/data/rows", "/log/rows"):
             self.insist(step, "compose", "--namespace=team", "restore", f"--path=db:{path}", f"--at={at}")
+        self.ledger.delete(set(self.model.rows) - set(rows))
         self.model.change(rows, began)
 
     def expire(self, step: Step) -> None:
@@ -327,7 +298,7 @@ class Project:
         lost.stop(signal.SIGKILL)
         self.site.wait_connected()
         result, restored = self.start_restore(step, "--lost")
-        assert result.returncode == 0 or step.victim, result
+        assert result.returncode == 0 or step.is_disturbed, result
         if self.owner() is lost:
             assert result.returncode != 0, result
             result, restored = self.start_restore(Step("lose", step.with_data, step.choice), "--lost")

@@ -11,6 +11,7 @@ from collections import defaultdict
 from pathlib import Path
 
 from cluster import reap
+from contract import Browser, operations, read, verdict
 from daemons import wait
 from data_loss.keys import cheapen_keys, passwords
 from managed import Host, Hosts
@@ -23,9 +24,17 @@ FIRST_DURATION_SECONDS = 4
 
 
 class Site:
-    def __init__(self, hosts: Hosts) -> None:
+    # Ends the output of a command that was killed after its submission.
+    ABANDONED = "(the client was killed)\n"
+
+    def __init__(self, hosts: Hosts, are_masters: bool) -> None:
         hosts.environment["MESOLITH_AGENT_PING_TIMEOUT"] = "6secs"
-        self.hosts, self.member = hosts, start_team(hosts)
+        if are_masters:
+            self.emulate_systemd(hosts)
+            for host in hosts:
+                host.assign_boot_id()
+        self.hosts, self.member = hosts, start_team(hosts, are_masters)
+        self.colleague = Browser.of_operator(hosts, "bob")
         self.master, *self.agents = hosts.all
         self.repository, self.moves = hosts.directory / "repository-0", 0
         self.key = hosts.cli("backup", "enable", self.repository, timeout=TIMEOUT_SECONDS).strip()
@@ -34,25 +43,45 @@ class Site:
         # How long each kind of command took when it last ran undisturbed.
         self.durations: dict[str, float] = defaultdict(lambda: FIRST_DURATION_SECONDS)
 
+    def emulate_systemd(self, hosts: Hosts) -> None:
+        """Gives the hosts a `systemctl` that answers only whether they are shutting down."""
+        self.system_state, program = hosts.directory / "system-state", hosts.directory / "bin/systemctl"
+        self.system_state.write_text("running\n")
+        program.parent.mkdir()
+        program.write_text(f'#!/bin/sh\n[ "$1" = is-system-running ] && cat {self.system_state}\n')
+        program.chmod(0o755)
+        hosts.environment["PATH"] = f"{program.parent}:{hosts.environment['PATH']}"
+
     def get(self, path: str) -> dict:
-        """Reads from the API, and waits for the master. Returns nothing for an object that does not exist."""
+        return read(self.hosts, path)
 
-        def read() -> list[dict]:
-            status, text = self.hosts.request("GET", f"/api/{path}")
-            return [json.loads(text)] if status == 200 else [{}] * (status == 404)
+    def browser(self, as_member: bool) -> Browser:
+        return Browser(self.hosts, self.member["MESOLITH_TOKEN"] if as_member else None)
 
-        return wait(path, read, TIMEOUT_SECONDS)[0]
+    def agent_id(self, host: str) -> str:
+        return self.hosts.nodes()[host]["agent"]
+
+    def started_since(self, known: list[dict]) -> str | None:
+        """Returns the id of the newest operation, unless an earlier list has it."""
+        earlier = {(it["id"], it["requestedAt"]) for it in known}
+        return next((it["id"] for it in operations(self.hosts) if (it["id"], it["requestedAt"]) not in earlier), None)
 
     def run(self, words: list[str], directory: Path, step: Step | None, owner: Host | None,
             as_member: bool = True) -> subprocess.CompletedProcess:
         """Runs a command, and kills the step's victim meanwhile. An agent is that of `owner`, and starts again."""
-        environment, began = self.member if as_member else self.hosts.administrator(), time.monotonic()
+        known = operations(self.hosts) if step and step.victim == "follower" else []
+        environment, began, abandoned = self.member if as_member else self.hosts.administrator(), time.monotonic(), None
         process = subprocess.Popen([self.hosts.mesolith, *words], cwd=directory, env=environment, text=True,
                                    stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
         if victim := step and step.victim:
+            if victim == "follower":
+                wait("the submission", lambda: process.poll() is not None or self.started_since(known), TIMEOUT_SECONDS)
             with contextlib.suppress(subprocess.TimeoutExpired):
                 process.wait(step.moment * self.durations[step.kind])
-            if victim == "client":
+            if victim == "follower":
+                abandoned = process.poll() is None and self.started_since(known)
+                process.kill()
+            elif victim == "client":
                 process.kill()
             elif victim == "master":
                 self.master.kill_master()
@@ -61,15 +90,22 @@ class Site:
                 host.stop(signal.SIGKILL)
                 host.start(detach=True)
         output, _ = process.communicate(timeout=TIMEOUT_SECONDS)
+        result = subprocess.CompletedProcess(words, process.returncode, output)
+        if abandoned:
+            ended = verdict(self.hosts, abandoned)
+            result = subprocess.CompletedProcess(words, int(ended["state"] != "succeeded"), f"{output}{ended}\n{self.ABANDONED}")
         if victim:
             self.wait_connected()
             # This process adopts the orphans, and restic keeps the lock of a zombie.
             reap()
         elif step:
             self.durations[step.kind] = time.monotonic() - began
+        self.log(directory, result, step)
+        return result
+
+    def log(self, directory: Path, result: subprocess.CompletedProcess, comment: object) -> None:
         with open(directory / "commands.log", "a") as log:
-            log.write(f"{time.strftime('%X')} $ {' '.join(words)}  # {step}\n{output}status {process.returncode}\n")
-        return subprocess.CompletedProcess(words, process.returncode, output)
+            log.write(f"{time.strftime('%X')} $ {' '.join(result.args)}  # {comment}\n{result.stdout}status {result.returncode}\n")
 
     def wait_connected(self) -> None:
         """Waits until the master serves, and exactly the running agents are connected."""

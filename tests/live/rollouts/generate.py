@@ -40,6 +40,10 @@ class Release:
     is_added: bool = False
     # Whether it writes nothing to its volume.
     spares_data: bool = False
+    # Whether a second person deploys it with the requests of the web UI.
+    uses_ui: bool = False
+    # Whether its plan is compared with what happens, after a request that is refused.
+    is_reviewed: bool = False
 
     @property
     def is_good(self) -> bool:
@@ -87,7 +91,8 @@ def releases(rng: random.Random, behaviors: list[str]) -> list[Release]:
         port = result[-1].port if result and rng.random() < 0.5 else rng.choice(PORTS)
         incident = rng.choice([None, None, None, "killed", "failover", *2 * ["overlaps" if may_overlap else None]])
         deadline = DEADLINE_SECONDS if behavior in LASTING and rng.random() < 0.96 else None
-        return Release(len(result) + 1, behavior, port, rng.random() < 0.33, incident, round(rng.uniform(0, 6), 1), deadline, name)
+        return Release(len(result) + 1, behavior, port, rng.random() < 0.33, incident, round(rng.uniform(0, 6), 1), deadline, name,
+                       uses_ui=incident is None and rng.random() < 0.5, is_reviewed=True)
 
     if rng.random() < 0.25:
         result.append(as_new(draw(rng.choice(BEHAVIORS[2:]))))

@@ -1,7 +1,6 @@
 """Deploys a sequence as a member of a namespace, and compares what the commands claim with what a visitor gets."""
 
 import contextlib
-import http.client
 import json
 import re
 import subprocess
@@ -9,7 +8,9 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable
+from functools import cached_property
 
+from contract import Browser, Observation, Request, Review, read
 from managed import Hosts
 from tenants.team import start_team
 
@@ -45,6 +46,11 @@ class Team:
         for host in hosts:
             host.run("sh", "-c", "echo 2 >/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_time_wait")
 
+    @cached_property
+    def colleague(self) -> Browser:
+        with self.lock:
+            return Browser.of_operator(self.hosts, "bob")
+
     def fail_over(self) -> None:
         """Kills the leader, which affects all running sequences, unless that has just happened or would cost the quorum."""
         # An overloaded cluster can be between two leaders.
@@ -57,13 +63,14 @@ class Team:
 
     def get(self, path: str) -> dict:
         """Reads from the typed API, and waits for a leader. Returns nothing for an object that does not exist."""
-        for _ in range(SETTLE_SECONDS):
-            with contextlib.suppress(OSError, http.client.HTTPException):
-                status, text = self.hosts.request("GET", f"/api/workloads/{path}")
-                if status in (200, 404):
-                    return json.loads(text) if status == 200 else {}
-            time.sleep(1)
-        raise AssertionError(f"no master serves {path}")
+        return read(self.hosts, f"workloads/{path}")
+
+
+class Confirmed:
+    """Stands for a browser that has confirmed a release. Like a client that was killed, it learns no verdict."""
+
+    def wait(self, _: float) -> int:
+        return -1
 
 
 class Project:
@@ -78,6 +85,8 @@ class Project:
         # A missing log fails the sequence only at its end, so that it hides no worse fault.
         self.without_log: list[int] = []
         self.counts = Counter()
+        # The effects in the plans of the running releases.
+        self.effects: list[str] = []
 
     def start(self, log: object, *words: str) -> subprocess.Popen:
         with open(self.directory / f"{log}.log", "wb") as output:
@@ -104,13 +113,58 @@ class Project:
             service["x-mesolith"]["deadline"] = f"{release.deadline}s"
         return service
 
-    def up(self, release: Release, **deploy: object) -> subprocess.Popen:
+    def review(self) -> Review:
+        """Makes the web UI's dry run of the Compose file, once there is a leader."""
+        file, reviews = (self.directory / "compose.yaml").read_text(), []
+        request = Request("compose", {"file": file, "name": self.name, "namespace": "team", "removeOrphans": True})
+
+        def attempt() -> bool:
+            with contextlib.suppress(OSError):
+                reviews.append(self.team.colleague.review(request))
+            return bool(reviews) and reviews[-1].status < 500 and reviews[-1].status != 307
+
+        poll("a dry run", attempt)
+        assert reviews[-1].status == 200, reviews[-1]
+        return reviews[-1]
+
+    def confirm(self) -> bool:
+        """Returns whether the release was accepted. The plan changes if an overlapping one ends during the review."""
+        review = self.review()
+        with contextlib.suppress(OSError):
+            status, response = self.team.colleague.confirm(review)
+            assert status < 400 or status in (409, 412) or status >= 500, response
+            return status < 300
+        return False
+
+    def latest_number(self) -> int:
+        return max((it["number"] for it in self.team.get(f"releases/team/{self.name}").get("releases", [])), default=0)
+
+    def observe(self) -> Observation:
+        return Observation.of(self.team.hosts, self.name)
+
+    def check_refusal(self) -> None:
+        """Sends a release with a new secret, and with a setting that a member may not use."""
+        before, secret = self.observe(), {"key": {"file": "compose.yaml"}}
+        services = {"other": {"image": self.program.image, "secrets": ["key"], "privileged": True}}
+        (self.directory / "refused.yaml").write_text(json.dumps({"services": services, "secrets": secret}))
+        assert self.start("refused", "-f", "refused.yaml", "up", "-d", "--remove-orphans").wait(TIMEOUT_SECONDS) == 1
+        before.check_unchanged(self.observe())
+        self.counts["refusals"] += 1
+
+    def up(self, release: Release, **deploy: object) -> subprocess.Popen | Confirmed:
         """Starts `up`, and returns after the release's incident."""
         services = {own.name: self.define(own, deploy) for own in ([self.serving, release] if release.is_added else [release])}
         volumes = {"data": {}} if self.shape.has_data else {}
         (self.directory / "compose.yaml").write_text(json.dumps({"services": services, "volumes": volumes}))
-        process = self.start(release.number, "up", "--wait", "--remove-orphans", f"--wait-timeout={TIMEOUT_SECONDS}")
         self.counts.update([f"{release.behavior} releases", self.kind_of(release)])
+        if release.is_reviewed:
+            self.effects += self.review().effects
+        if release.uses_ui:
+            latest = self.latest_number()
+            poll("the confirmation", lambda: self.confirm() or self.latest_number() != latest)
+            self.counts["through the UI"] += 1
+            return Confirmed()
+        process = self.start(release.number, "up", "--wait", "--remove-orphans", f"--wait-timeout={TIMEOUT_SECONDS}")
         if release.incident:
             poll("the release", lambda: process.poll() is not None or " is deploying" in self.output(release.number), pause=0.2)
             time.sleep(release.after)
@@ -189,6 +243,8 @@ class Project:
             if is_handing_over:
                 self.settle()
             self.check_serves()
+            if release.is_reviewed:
+                self.check_same_definitions(release)
         elif self.serving and self.shape.has_data and not self.spares_data(release):
             assert status < 0 or "`mesolith compose rollback`" in self.output(release.number), "the error does not name the command"
             time.sleep(2)
@@ -199,10 +255,24 @@ class Project:
             self.settle()
             self.check_alias()
 
+    def check_same_definitions(self, release: Release) -> None:
+        """Checks that the other client would change nothing in what one has deployed."""
+        if release.uses_ui:
+            before = self.observe()
+            self.run("up", "--wait", "--remove-orphans")
+            before.check_unchanged(self.observe())
+        else:
+            plan = self.review().plan
+            assert not any(it["changes"] for it in plan["services"] if it["id"].endswith(f"/{release.name}")), plan
+
     def spares_data(self, release: Release) -> bool:
         return release.spares_data and not self.program.always_writes and self.kind_of(release) == "updates"
 
     def update(self, overlapping: list[Release]) -> None:
+        is_reviewed, self.effects = all(release.is_reviewed for release in overlapping), []
+        if is_reviewed:
+            self.check_refusal()
+            before = self.observe()
         # The kernel forwards a published port, and only the ingress can hold requests during a gap.
         visitor = Visitor(self.routes if self.shape.has_gaps else self.routes + self.ports)
         may_fail = any(self.may_fail_requests(release) for release in overlapping)
@@ -218,6 +288,11 @@ class Project:
             self.conclude(last, status)
         finally:
             visitor.finish()
+        if is_reviewed:
+            before.check_planned(self.observe(), self.effects)
+            is_announced = any("offline" in effect or "stops" in effect for effect in self.effects)
+            assert is_announced or not visitor.failures or not all(it.is_good for it in overlapping), (self.effects, visitor.failures[:5])
+            self.counts["plans"] += 1
         assert may_fail or not visitor.failures, f"requests failed during release {last.number}: {visitor.failures[:5]}"
         self.counts[f"requests that {'may' if may_fail else 'must not'} fail"] += visitor.releases.total() + len(visitor.failures)
         self.counts["failed requests"] += len(visitor.failures)

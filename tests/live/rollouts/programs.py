@@ -101,4 +101,4 @@ def save_images(registry: Path, with_applications: bool) -> None:
     if with_applications:
         roots["django"] = ["/usr/bin/python3", f"/usr/lib/{images.PYTHON.name}", os.environ["DJANGO_PATH"]]
         roots["gitea"] = [os.environ["GITEA"], "/usr/bin/git"]
-    images.save_all(registry, {name: (paths, {}) for name, paths in roots.items()})
+    images.save_all(registry, {name: (paths, {}) for name, paths in roots.items()} | {"store": ([], {"Volumes": {"/data": {}}})})

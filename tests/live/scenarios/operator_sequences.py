@@ -8,12 +8,17 @@ import random
 
 from contained import run_package
 from daemons import require
+from operations.generate import has_failover
 
 
 def play(mesolith: str, seeds: str) -> None:
     require(busybox="busybox-static", ip="iproute2", nft="nftables", restic="restic", rsync="rsync")
     ranges = [part.split("-") for part in seeds.split(",") if part]
-    run_package("operations", mesolith, *(str(seed) for ends in ranges for seed in range(int(ends[0]), int(ends[-1]) + 1)))
+    numbers = [seed for ends in ranges for seed in range(int(ends[0]), int(ends[-1]) + 1)]
+    # A database with `failover` needs a cluster with three masters.
+    groups = [[str(seed) for seed in numbers if has_failover(seed) == wanted] for wanted in (False, True)]
+    for group in filter(None, groups) if numbers else [[]]:
+        run_package("operations", mesolith, *group)
 
 
 def run(mesolith: str, _: random.Random) -> None:

@@ -5,14 +5,15 @@ import json
 from managed import Hosts
 from overlay import wait_joined
 
+RESOURCES = "--agent-flag=--resources=cpus:8;mem:8192;disk:1000000"
+
 
 def start_team(hosts: Hosts, are_masters: bool = False) -> dict[str, str]:
     """Starts the cluster, and returns the environment in which commands run as an operator of the namespace."""
     first, *others = hosts
-    resources = "--agent-flag=--resources=cpus:8;mem:8192;disk:1000000"
-    token = first.init(resources)[are_masters]
+    token = first.init(RESOURCES)[are_masters]
     for host in others:
-        host.join(token, resources)
+        host.join(token, RESOURCES)
     wait_joined(hosts)
     hosts.cli("namespace", "create", "team", "--operator", "ann")
     _, created = hosts.request("POST", "/api/auth/tokens", {"principal": "ann"})
