@@ -33,7 +33,8 @@ class Ledger:
     def kept(self) -> set[str]:
         """Returns the rows in the copies that `backup copies` lists."""
         hosts = {it["host"] for it in self.site.get(f"backups/copies?path={self.path}")["copies"] if not it["isDeleting"]}
-        places = [host.work_dir / "agent/volumes" / it for host in self.site.hosts if host.name in hosts for it in (".replaced", ".conflicts")]
+        roots = [host.work_dir / "agent/volumes" for host in self.site.hosts if host.name in hosts]
+        places = [root / it for root in roots for it in (".replaced", ".conflicts")]
         return {row for place in places for file in place.rglob("rows") for row in file.read_text().split()}
 
     def missing(self, served: Collection[str]) -> set[str]:
