@@ -32,6 +32,8 @@ pub enum Wait {
     Job { name: JobName, count: usize },
     /// This many tasks of other frameworks are being killed.
     Tasks(usize),
+    /// The agent has not reported the end of tasks that no service, job or framework has any more.
+    Remnants,
     /// A framework has not acknowledged the terminal update of a task.
     Acknowledgement { framework: Arc<str>, task: TaskId },
     /// The agent with this hostname is not connected.
@@ -81,7 +83,7 @@ impl Wait {
             Self::Removal { reason, .. } => {
                 reason.as_ref().map_or(Code::STOPPING, waits::Wait::code)
             }
-            Self::Instances { .. } | Self::Tasks(_) => Code::STOPPING,
+            Self::Instances { .. } | Self::Tasks(_) | Self::Remnants => Code::STOPPING,
             Self::Turn { .. } => Code::MEMBER_SET,
             Self::Job { .. } => Code::RUNNING_JOB,
             Self::Acknowledgement { .. } => Code::ACKNOWLEDGEMENT,
@@ -156,6 +158,9 @@ impl fmt::Display for Wait {
             }
             Self::Tasks(count) => {
                 write!(f, "waits for {count} task(s) of Mesos frameworks to stop")
+            }
+            Self::Remnants => {
+                f.write_str("waits for the agent to report the end of its last tasks")
             }
             Self::Acknowledgement { framework, task } => write!(
                 f,

@@ -153,6 +153,18 @@ fn a_cancellation_undoes_the_stage_that_a_drain_has_reached() {
 }
 
 #[test]
+fn the_cancellation_of_a_drain_ends_the_move_of_one_that_it_has_superseded() {
+    let mut harness = site(1);
+    submit(&mut harness, drain(FIRST, false)).expect("admitted");
+    let options = DrainOptions { leaves_no_volume: true, ..DrainOptions::default() };
+    let second = Submission { work: Work::Drain(Drain::new(FIRST, options)), digest: None };
+    let number = submit(&mut harness, second).expect("admitted");
+    harness.request(&Command::CancelOperation(Id::Number(number))).expect("cancelled");
+    run(&mut harness, 10);
+    assert_eq!((unit(&harness).agent(), harness.serving("a/db")), (Some(FIRST), 1));
+}
+
+#[test]
 fn a_drain_does_nothing_that_its_plan_has_not_announced() {
     let mut harness = site(0);
     let digest = Some(plan(&harness, &drain(FIRST, true)).expect("a plan").digest().into());

@@ -191,6 +191,10 @@ impl Driver for Drain {
         let mut earlier = Earlier::Unaffected;
         if let Some((operation, drain)) = running {
             work.was_deactivated = drain.was_deactivated;
+            // It takes over the running move, so that its cancellation ends that.
+            if matches!(drain.stage, DrainStage::Moving(_)) && !self.options.stops_services {
+                work.stage = drain.stage;
+            }
             work.serving
                 .extend(drain.serving.iter().filter(|_| !self.options.stops_services).cloned());
             let actions = drain.cancel_move(state).filter(|_| self.options.stops_services);

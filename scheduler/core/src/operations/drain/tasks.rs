@@ -34,6 +34,7 @@ pub fn draining_waits(state: &State, view: View<'_>, agent: AgentId) -> Vec<Wait
     }));
     let host = agent.description.hostname.clone();
     waits.extend((!agent.connection.is_connected()).then_some(Wait::Agent(host)));
+    waits.extend(waits.is_empty().then_some(Wait::Remnants));
     waits
 }
 
