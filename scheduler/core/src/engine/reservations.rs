@@ -51,7 +51,19 @@ impl Step<'_> {
             }
             if retained.is_discarded && writers(&self.scheduler.state, retained).is_empty() {
                 self.try_release(*id, &release, agents);
+                if !self.scheduler.state.retained.contains_key(id) {
+                    self.release_former_copies(&release.labels);
+                }
             }
+        }
+    }
+
+    /// Destroys what a move or a restore has left of destroyed volumes. It would otherwise be found as their data.
+    fn release_former_copies(&mut self, labels: &Bytes) {
+        let agents = self.host.view().cluster.agents.values();
+        let holders = agents.filter(|agent| Holding::on(agent, labels).is_some());
+        for agent in holders.map(|agent| agent.id).collect::<Vec<_>>() {
+            self.release(&Release { agent, labels: labels.clone() });
         }
     }
 
