@@ -12,6 +12,7 @@ use mimalloc::MiMalloc;
 use proptests::bug::{Bug, Hunt};
 use proptests::placement::{openb, spread};
 use proptests::shares::{Mix, Share, measure};
+use proptests::volumes::operations;
 use proptests::{
     Outcome, Plan, PlanError, Shape, failover, run, shrink::shrink, violations, volumes,
 };
@@ -61,6 +62,11 @@ struct Options {
     /// Move and restore volumes under faults, and check their contents. With --bugs, plant the bugs of transfers.
     #[arg(long, conflicts_with_all = ["bug", "plan", "services", "shares", "hours", "write"])]
     volumes: bool,
+    /// Let two operators drain, remove, restore, copy and back up under faults, and compare each plan with what happens.
+    /// With --bugs, plant the bugs of operations.
+    #[arg(long, conflicts_with_all = ["bug", "plan", "services", "sharing", "shares", "lending"])]
+    #[arg(conflicts_with_all = ["volumes", "failover", "spread", "openb", "hours", "write"])]
+    operations: bool,
     /// Fail a database over under faults, and check its writers. With --bugs, plant the bugs of leases.
     #[arg(long, conflicts_with_all = ["bug", "plan", "services", "sharing", "shares", "lending"])]
     #[arg(conflicts_with_all = ["volumes", "spread", "openb", "hours", "write"])]
@@ -119,6 +125,10 @@ fn main() -> ExitCode {
             Ok(hunt_in_transfers(&options, volumes::run, &volumes::BUGS))
         }
         _ if options.volumes => Ok(run_transfers(&options, volumes::run)),
+        _ if options.operations && options.bugs => {
+            Ok(hunt_in_transfers(&options, operations::run, &operations::BUGS))
+        }
+        _ if options.operations => Ok(run_transfers(&options, operations::run)),
         _ if options.failover && options.bugs => {
             Ok(hunt_in_transfers(&options, failover::run, &failover::BUGS))
         }

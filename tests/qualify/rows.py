@@ -53,7 +53,7 @@ def seeds(first: int) -> Row:
     for offset, (size, services, masters) in zip(range(0, SEEDS, SEEDS_PER_PART), shapes, strict=False):
         flags = f"--seed={first + offset} --seeds={SEEDS_PER_PART} --masters={masters} --shrink=0 {services} {size}"
         parts[f"seeds-{offset}"] = f'cd "$BUILT"; ./proptests {flags}'
-    modes = ("volumes", "failover", "shares", "spread", "lending")
+    modes = ("volumes", "operations", "failover", "shares", "spread", "lending")
     parts |= {f"seeds-{it}": f'"$BUILT/proptests" --{it} --seed={first} --seeds=500' for it in modes}
     parts["seeds-sharing"] = f'cd "$BUILT"; ./proptests --seed={first} --seeds=500 --shrink=0 --services --sharing {SIZES[-1]}'
     return Row("seeds", parts, is_parallel=True, program="proptests")

@@ -14,8 +14,9 @@ use statemachine::testing::resources;
 use statemachine::{AgentId, EventNumber, TaskId, TaskState};
 use task_preparation::replica::CAPABILITY;
 
-use super::ledger::{CONTENT, Contents, EMPTY, Ledger, RETAINED, name};
-use super::workloads::MEMBERS;
+use super::ledger::{CONTENT, Contents, EMPTY, Ledger, RETAINED, owner, title};
+use super::workloads::STATELESS;
+use super::writes::KeptCopy;
 use crate::invariants::{Violation, require};
 use crate::rng::Rng;
 
@@ -23,7 +24,8 @@ use crate::rng::Rng;
 pub(super) enum Order {
     /// A step of the transfer with this number.
     Transfer(u64, Work),
-    Retire(Vec<String>),
+    /// Sets these volumes aside, with whether they are reported as a conflict.
+    Retire(Vec<String>, bool),
 }
 
 #[derive(Debug, Default)]
@@ -36,6 +38,7 @@ pub(super) struct Host {
     /// Its next registration, if the masters were restored.
     pub(super) admission: Option<AdmitAgent>,
     pub(super) volumes: Contents,
+    pub(super) kept: Vec<KeptCopy>,
     /// The running tasks, with the ids of their volumes.
     pub(super) tasks: BTreeMap<TaskId, Vec<String>>,
     pub(super) orders: BTreeMap<Order, Progress>,
@@ -107,9 +110,17 @@ impl Host {
         }
     }
 
+    /// Fails the launches that it has not received yet.
+    pub(super) fn skip_launches(&mut self, harness: &Harness) {
+        self.position = harness.cluster().cluster.events.0;
+    }
+
     pub(super) fn write(&mut self, ledger: &mut Ledger) {
         for (task, volumes) in &self.tasks {
-            self.volumes.extend(volumes.iter().map(|id| (id.clone(), ledger.write(id, task))));
+            for id in volumes {
+                let content = self.volumes.entry(id.clone()).or_insert(EMPTY);
+                *content = ledger.write(id, task, *content);
+            }
         }
     }
 
@@ -126,6 +137,7 @@ impl Host {
         for id in ids(agent.total.iter()) {
             self.volumes.insert(id.clone(), former.remove(&id).unwrap_or(EMPTY));
         }
+        former.retain(|id, _| !ledger.acknowledged.delete(id));
         require(former.values().all(|it| *it == EMPTY), RETAINED, || {
             format!("host {} deletes {former:?}", self.number)
         })?;
@@ -154,10 +166,11 @@ impl Host {
 
     fn start(&mut self, task: &Task, ledger: &mut Ledger) -> Result<(), Violation> {
         let (id, mut volumes) = (&task.key.task, ids(task.resources.iter()));
-        for member in MEMBERS.into_iter().filter(|it| id.contains(*it)) {
-            volumes.extend(self.volumes.keys().filter(|it| name(it).starts_with(member)).cloned());
-        }
-        require(!volumes.is_empty(), CONTENT, || format!("{id} starts without its volume"))?;
+        let service = owner(id);
+        volumes.extend(self.volumes.keys().filter(|it| title(it) == service).cloned());
+        require(!volumes.is_empty() || service.ends_with(STATELESS), CONTENT, || {
+            format!("{id} starts without its volume")
+        })?;
         for volume in &volumes {
             ledger.mount(volume, id, self.volumes.get(volume).copied().unwrap_or(EMPTY))?;
         }
@@ -205,8 +218,10 @@ impl Host {
         let Some(mut rest) = self.arrivals.remove(&number) else {
             return Progress::Failed("the copied data has disappeared".into());
         };
-        if rest.keys().all(|id| self.is_idle(id)) {
-            self.volumes.extend(rest.pop_first());
+        if rest.keys().all(|id| self.is_idle(id))
+            && let Some((id, content)) = rest.pop_first()
+        {
+            self.replace(id, content, false);
         }
         let progress =
             if rest.is_empty() { Progress::Done } else { Progress::Running(String::new()) };
@@ -214,12 +229,20 @@ impl Host {
         progress
     }
 
-    pub(super) fn retire(&mut self, volumes: &[String]) -> Progress {
+    pub(super) fn retire(&mut self, volumes: &[String], is_conflict: bool) -> Progress {
         if !volumes.iter().all(|id| self.is_idle(id)) {
             return Progress::Running(String::new());
         }
-        self.volumes.extend(volumes.iter().map(|id| (id.clone(), EMPTY)));
+        for id in volumes {
+            self.replace(id.clone(), EMPTY, is_conflict);
+        }
         Progress::Done
+    }
+
+    /// Gives a volume other data, and keeps what it had.
+    fn replace(&mut self, id: String, content: u64, is_conflict: bool) {
+        let former = self.volumes.insert(id.clone(), content);
+        self.kept.extend(former.map(|content| KeptCopy { id, content, is_conflict }));
     }
 
     fn is_idle(&self, id: &str) -> bool {

@@ -1,10 +1,11 @@
 //! The record, outside the cluster, of what each volume must contain and which task writes to it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use statemachine::TaskId;
 
+use super::writes::Writes;
 use crate::invariants::{Violation, require};
 
 pub(super) const CONTENT: &str = "a volume has its latest data";
@@ -21,11 +22,14 @@ pub(super) const EMPTY: u64 = 0;
 
 #[derive(Default)]
 pub(super) struct Ledger {
-    /// By [`name`].
+    /// By [`title`].
     expected: BTreeMap<String, u64>,
-    /// By [`name`]. A restore takes a volume from its writer on a host that is cut off.
+    /// By [`title`]. A restore takes a volume from its writer on a host that is cut off.
     writers: BTreeMap<String, TaskId>,
     writes: u64,
+    pub(super) acknowledged: Writes,
+    /// The ids of the volumes whose disks have returned to an earlier state. No task may get them until they are restored.
+    pub(super) reverted: BTreeSet<String>,
     pub(super) snapshots: BTreeMap<Arc<str>, Contents>,
     pub(super) trace: Vec<String>,
 }
@@ -35,16 +39,26 @@ pub(super) fn name(id: &str) -> &str {
     id.split_once('#').map_or(id, |it| it.1)
 }
 
+/// Returns the service of a task, or the service or group of a volume.
+pub(super) fn owner(id: &str) -> String {
+    format!("/{}", id.split_once(".instance-").map_or(id, |it| it.0).replace('_', "/"))
+}
+
+/// Returns the name that plans have for a volume, such as `/shop/db/data#0`.
+pub(super) fn title(id: &str) -> String {
+    format!("{}/{}", owner(id), name(id).trim_end_matches("#group"))
+}
+
 impl Ledger {
     pub(super) fn check(&self, id: &str, found: u64, place: &str) -> Result<(), Violation> {
-        let expected = self.expected.get(name(id)).copied().unwrap_or(EMPTY);
+        let expected = self.expected.get(&title(id)).copied().unwrap_or(EMPTY);
         require(found == expected, CONTENT, || {
             format!("{place} has write {found} of {id}, not {expected}")
         })
     }
 
     pub(super) fn mount(&mut self, id: &str, task: &TaskId, found: u64) -> Result<(), Violation> {
-        let other = self.writers.insert(name(id).to_owned(), task.clone());
+        let other = self.writers.insert(title(id), task.clone());
         require(other.is_none(), WRITER, || format!("{task} starts beside {other:?}"))?;
         self.check(id, found, task)
     }
@@ -54,21 +68,30 @@ impl Ledger {
     }
 
     pub(super) fn writer(&self, id: &str) -> Option<&TaskId> {
-        self.writers.get(name(id))
+        self.writers.get(&title(id))
     }
 
     /// Returns the new content of the task's copy.
-    pub(super) fn write(&mut self, id: &str, task: &TaskId) -> u64 {
+    pub(super) fn write(&mut self, id: &str, task: &TaskId, former: u64) -> u64 {
         self.writes += 1;
+        self.acknowledged.append(id, former, self.writes);
         if self.writer(id) == Some(task) {
-            self.expected.insert(name(id).to_owned(), self.writes);
+            self.expected.insert(title(id), self.writes);
         }
         self.writes
     }
 
     /// Records that a volume has returned to a backup.
     pub(super) fn restore(&mut self, id: &str, content: u64) {
-        self.writers.remove(name(id));
-        self.expected.insert(name(id).to_owned(), content);
+        self.writers.remove(&title(id));
+        self.expected.insert(title(id), content);
+        self.reverted.remove(id);
+        self.acknowledged.replaced.insert(id.to_owned());
+    }
+
+    /// Records that a volume was deleted by name, so that its successor starts empty.
+    pub(super) fn destroy(&mut self, title: &str) {
+        self.writers.remove(title);
+        self.expected.remove(title);
     }
 }

@@ -4,10 +4,12 @@
 
 mod hosts;
 mod ledger;
+pub mod operations;
 mod operator;
 mod restore;
 mod site;
 mod workloads;
+mod writes;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -46,6 +48,14 @@ pub struct Outcome {
 
 /// Runs a seed, optionally with a bug planted in the scheduler.
 pub fn run(seed: u64, bug: Option<&'static str>) -> Outcome {
+    run_with(seed, bug, simulate)
+}
+
+fn run_with(
+    seed: u64,
+    bug: Option<&'static str>,
+    simulate: fn(&mut Site) -> Result<(), Violation>,
+) -> Outcome {
     let mut site = Site::new(seed);
     scheduler_core::PLANTED.set(bug);
     let result = catch_unwind(AssertUnwindSafe(|| simulate(&mut site)));

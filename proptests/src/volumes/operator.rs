@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use platform_state::backups::{Backup, Command, Content, Phase, Source, Transfer};
 use scheduler_core::Host as _;
+use scheduler_core::services::backup_hold;
 use scheduler_core::volumes::driver::Driver;
 use scheduler_core::volumes::transfers::{plan_move, plan_restore};
 use statemachine::Time;
 use statemachine::agent::MarkGone;
 
-use super::hosts::Host;
+use super::hosts::{Host, ids};
 use super::ledger::RESTORABLE;
 use super::site::{Site, connected};
 use super::workloads::GROUP;
@@ -25,6 +26,11 @@ pub(super) fn back_up(site: &mut Site) {
         let Some(host) = connected(&site.hosts, agent).filter(|_| !is_transferred) else {
             continue;
         };
+        let resources = unit.parts.iter().flat_map(|it| &it.resources);
+        let hold = backup_hold(site.harness.state(), site.harness.host.view(), &unit, agent);
+        if hold.is_some() || ids(resources).iter().any(|id| !host.volumes.contains_key(id)) {
+            continue;
+        }
         let snapshot: Arc<str> = site.ledger.snapshots.len().to_string().into();
         site.ledger.snapshots.insert(snapshot.clone(), host.volumes.clone());
         let (at, content) = (site.harness.host.world.now, Content::Volumes(unit.protected(agent)));
@@ -70,14 +76,18 @@ fn start(site: &mut Site, transfer: &Transfer) -> Result<(), Violation> {
     require(result.is_ok() || *phase != Phase::Waiting, RESTORABLE, || format!("{result:?}"))
 }
 
-/// Restores the volumes whose disks are lost, once all hosts are back.
-pub(super) fn restore_lost(site: &mut Site) -> Result<(), Violation> {
+/// Returns whether all hosts are back, and no transfer can end by itself.
+pub(super) fn is_at_rest(site: &Site) -> bool {
     let is_progressing = |it: &Transfer| {
         it.phase.target().is_none_or(|target| connected(&site.hosts, target).is_some())
     };
-    if site.hosts.iter().any(|it| !it.is_connected)
-        || active(site).iter().any(|it| is_progressing(&it.1))
-    {
+    site.hosts.iter().all(|it| it.is_connected)
+        && !active(site).iter().any(|it| is_progressing(&it.1))
+}
+
+/// Restores the volumes whose disks are lost, once all hosts are back.
+pub(super) fn restore_lost(site: &mut Site) -> Result<(), Violation> {
+    if !is_at_rest(site) {
         return Ok(());
     }
     restores(site)
@@ -120,12 +130,16 @@ pub(super) fn act(site: &mut Site) -> Result<(), Violation> {
     Ok(())
 }
 
+pub(super) fn change_leader(site: &mut Site) {
+    site.note(format_args!("the leader changes"));
+    site.driver = Driver::default();
+    site.harness.restart_scheduler();
+}
+
 /// Changes the leader, or takes a host away: any, or one that a transfer needs.
 pub(super) fn disturb(site: &mut Site) {
     if site.rng.chance(30) {
-        site.note(format_args!("the leader changes"));
-        site.driver = Driver::default();
-        site.harness.restart_scheduler();
+        change_leader(site);
     }
     let mut victim =
         site.rng.pick(&site.hosts).and_then(|it| it.agent).filter(|_| site.rng.chance(30));
@@ -154,4 +168,5 @@ pub(super) fn disturb(site: &mut Site) {
     }
     host.returns_at = site.ticks + site.rng.between(1, 18);
     site.note(format_args!("host {number} with {agent:?} is {fault}"));
+    site.ledger.acknowledged.forget_lost(&site.hosts);
 }

@@ -65,8 +65,8 @@ impl Agents for Feed<'_> {
         }
     }
 
-    fn retire(&mut self, agent: AgentId, volumes: &[Resource], _: bool) -> Progress {
-        self.order(agent, Order::Retire(ids(volumes.iter())))
+    fn retire(&mut self, agent: AgentId, volumes: &[Resource], may_be_newer: bool) -> Progress {
+        self.order(agent, Order::Retire(ids(volumes.iter()), may_be_newer))
     }
 }
 
@@ -131,7 +131,8 @@ impl Site {
             self.execute(number);
         }
         outcome.commands.iter().try_for_each(|it| self.commit(it))?;
-        self.check_owners()
+        self.check_owners()?;
+        self.ledger.acknowledged.check(&self.hosts)
     }
 
     /// Lets a host continue some of its orders, also while it is cut off.
@@ -142,7 +143,9 @@ impl Site {
                 continue;
             }
             let progress = match &order {
-                Order::Retire(volumes) => self.hosts[host].retire(volumes),
+                Order::Retire(volumes, is_conflict) => {
+                    self.hosts[host].retire(volumes, *is_conflict)
+                }
                 Order::Transfer(number, Work::Install) => self.hosts[host].install(*number),
                 Order::Transfer(..) if self.rng.chance(50) => {
                     Progress::Failed("the program was killed".into())
@@ -216,7 +219,10 @@ impl Site {
             else {
                 continue;
             };
-            for id in ids(part.resources.iter()) {
+            for id in ids(part.resources.iter())
+                .into_iter()
+                .filter(|it| !self.ledger.reverted.contains(it))
+            {
                 let found = host.volumes.get(&id).copied().unwrap_or(EMPTY);
                 self.ledger.check(&id, found, &format!("the owner, host {},", host.number))?;
             }

@@ -11,7 +11,9 @@ use statemachine::resources::{Name, Scalar};
 
 pub(super) const GROUP: &str = "/shop";
 /// The services that mount a group volume of their own name.
-pub(super) const MEMBERS: [&str; 2] = ["etcd1", "etcd2"];
+const MEMBERS: [&str; 2] = ["etcd1", "etcd2"];
+/// The service without volumes, which only the runs with operations have.
+pub(super) const STATELESS: &str = "web";
 /// The ends of the persistence ids, in pairs that belong on different hosts.
 pub(super) const VOLUMES: [[&str; 2]; 3] =
     [["data#0", "data#1"], ["log#0", "log#1"], ["etcd1#group", "etcd2#group"]];

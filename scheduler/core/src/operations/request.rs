@@ -47,8 +47,13 @@ pub fn admit(
             FeatureLevel::SAFE_DEFAULTS
         )));
     }
-    let admitted = submission.work.driver().admit(state, view)?;
-    if submission.digest.as_deref().is_some_and(|digest| digest != admitted.plan.digest()) {
+    let mut admitted = submission.work.driver().admit(state, view)?;
+    if crate::planted("StopNotAnnounced") {
+        admitted.plan.effects.retain(|effect| effect.workload().is_none());
+    }
+    if submission.digest.as_deref().is_some_and(|digest| digest != admitted.plan.digest())
+        && !crate::planted("StalePlanConfirmed")
+    {
         let cause = "the plan has changed since the dry run, so nothing was done; review it again";
         return Err(Rejection::Changed(cause.into()));
     }
@@ -120,6 +125,7 @@ pub(crate) fn cancel(
     }
     let context = Context { state, view, seed, operation };
     let mut actions = operation.work.driver().cancel(context)?;
+    actions.retain(|_| !crate::planted("CancelledWorkContinues"));
     actions.push(ended(number, &operation.target, Verdict::Cancelled(cause)));
     Ok(actions)
 }

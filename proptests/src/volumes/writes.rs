@@ -1,0 +1,62 @@
+//! Accounts for every acknowledged write, including those of a writer on a host that is cut off.
+
+use std::collections::BTreeSet;
+
+use super::hosts::Host;
+use crate::invariants::{Violation, require};
+
+pub(super) const WRITES: &str =
+    "every write is in its volume or in a named copy, or was deleted by name or lost with its disk";
+
+/// The former data of a volume, which its host has set aside.
+#[derive(Debug)]
+pub(super) struct KeptCopy {
+    pub(super) id: String,
+    pub(super) content: u64,
+    /// Whether the leader reports that it may have newer data than the volume.
+    pub(super) is_conflict: bool,
+}
+
+/// Volumes are named by their persistence ids.
+#[derive(Debug, Default)]
+pub(super) struct Writes {
+    /// The writes that no later one has built on. A copy with such a write has all that came before it.
+    newest: BTreeSet<(String, u64)>,
+    /// The volumes whose data a requested restore has replaced.
+    pub(super) replaced: BTreeSet<String>,
+    /// The volumes that a confirmed plan destroys.
+    pub(super) doomed: BTreeSet<String>,
+}
+
+impl Writes {
+    /// Records a write to a copy whose latest write was `former`.
+    pub(super) fn append(&mut self, id: &str, former: u64, write: u64) {
+        self.newest.remove(&(id.to_owned(), former));
+        self.newest.insert((id.to_owned(), write));
+    }
+
+    /// Gives up the writes to a volume if a plan has named it. Returns whether one has.
+    pub(super) fn delete(&mut self, id: &str) -> bool {
+        let is_named = self.doomed.contains(id);
+        self.newest.retain(|(own, _)| !is_named || own != id);
+        is_named
+    }
+
+    fn is_stored(&self, (id, write): &(String, u64), hosts: &[Host]) -> bool {
+        let is_named = |copy: &&KeptCopy| copy.is_conflict || self.replaced.contains(id);
+        hosts.iter().any(|host| {
+            host.volumes.get(id) == Some(write)
+                || host.kept.iter().filter(is_named).any(|it| it.content == *write && it.id == *id)
+        })
+    }
+
+    /// Gives up the writes that only a disk had which was lost since the last check.
+    pub(super) fn forget_lost(&mut self, hosts: &[Host]) {
+        self.newest = self.newest.iter().filter(|it| self.is_stored(it, hosts)).cloned().collect();
+    }
+
+    pub(super) fn check(&self, hosts: &[Host]) -> Result<(), Violation> {
+        let missing = self.newest.iter().find(|it| !self.is_stored(it, hosts));
+        require(missing.is_none(), WRITES, || format!("no host has {missing:?}"))
+    }
+}
