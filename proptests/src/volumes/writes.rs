@@ -42,11 +42,19 @@ impl Writes {
         is_named
     }
 
+    /// Returns whether the plan of a restore, or the report of a conflict, has named a copy.
+    pub(super) fn is_named(&self, copy: &KeptCopy) -> bool {
+        copy.is_conflict || self.replaced.contains(&copy.id)
+    }
+
     fn is_stored(&self, (id, write): &(String, u64), hosts: &[Host]) -> bool {
-        let is_named = |copy: &&KeptCopy| copy.is_conflict || self.replaced.contains(id);
         hosts.iter().any(|host| {
             host.volumes.get(id) == Some(write)
-                || host.kept.iter().filter(is_named).any(|it| it.content == *write && it.id == *id)
+                || host
+                    .kept
+                    .iter()
+                    .filter(|it| self.is_named(it))
+                    .any(|it| it.content == *write && it.id == *id)
         })
     }
 

@@ -5,13 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use platform_state::backups::{Phase, Source, Transfer};
 use scheduler_core::Host as _;
 use scheduler_core::model::Workload;
-use scheduler_core::model::operations::{Effect, Operation, Plan, Verdict};
+use scheduler_core::model::operations::{DrainOptions, Effect, Operation, Plan, Verdict};
 use scheduler_core::operations::waits;
 use scheduler_core::testing::path;
 use scheduler_core::volumes::units::Part;
 use statemachine::task::Task;
 use statemachine::{AgentId, TaskId, TaskState};
 
+use super::disks;
 use super::request::{COPY, Request};
 use crate::invariants::{Violation, require};
 use crate::volumes::ledger::{owner, title};
@@ -221,6 +222,11 @@ impl Contract {
                 if is_success {
                     promise.check_success(site, operation)?;
                     promise.destroyed().for_each(|name| site.ledger.destroy(name));
+                    if let Request::Drain(agent, DrainOptions { mark_gone: true, .. })
+                    | Request::Retirement(agent, _) = promise.request
+                    {
+                        disks::discard(site, agent, &promise.plan)?;
+                    }
                 }
             }
             // The rollback of a cancelled copy's release is part of the cancellation.

@@ -1,13 +1,17 @@
-//! The records of volumes on the hosts' disks, and hosts that boot from a snapshot of those.
+//! What hosts report about their disks, and disks that are reverted to a snapshot or removed.
 
 use std::collections::BTreeMap;
 
-use scheduler_core::testing::Records;
+use scheduler_core::model::operations::{Effect, Inventory, Plan};
+use scheduler_core::services::Command;
+use scheduler_core::testing::{Harness, Records};
 use statemachine::AgentId;
 
+use crate::invariants::Violation;
 use crate::volumes::hosts::Host;
-use crate::volumes::ledger::Contents;
+use crate::volumes::ledger::{Contents, title};
 use crate::volumes::site::Site;
+use crate::volumes::writes::Writes;
 
 #[derive(Default)]
 pub(super) struct Disks {
@@ -28,6 +32,7 @@ impl Disks {
                 self.unreported.retain(|it| *it != agent);
             }
             site.harness.report_ended_tasks(agent);
+            report_copies(&mut site.harness, host, &site.ledger.acknowledged, agent);
             self.records.entry(agent).or_default().exchange(&mut site.harness, agent);
         }
     }
@@ -54,6 +59,41 @@ impl Disks {
         site.note(format_args!("host {number} with {agent:?} is reverted"));
         site.ledger.acknowledged.forget_lost(&site.hosts);
     }
+}
+
+/// Records the kept copies of a host that a restore or a conflict names, as the controller of retirements does.
+fn report_copies(harness: &mut Harness, host: &Host, writes: &Writes, agent: AgentId) {
+    let named = host.kept.iter().enumerate().filter(|(_, copy)| writes.is_named(copy));
+    let copies = named.map(|(number, copy)| (number.to_string().into(), title(&copy.id).into()));
+    let inventory = Inventory { copies: copies.collect(), ..Inventory::default() };
+    if harness.state().inventories.get(&agent).map_or_default(|it| (**it).clone()) != inventory {
+        harness
+            .request(&Command::RecordInventory { agent, inventory })
+            .expect("an inventory is recorded");
+    }
+}
+
+/// Replaces the host of an agent that an operation has removed. Unless it was out of contact, only what the plan names may be lost.
+pub(super) fn discard(site: &mut Site, agent: AgentId, plan: &Plan) -> Result<(), Violation> {
+    let Some(number) = site.hosts.iter().position(|it| it.agent == Some(agent)) else {
+        return Ok(());
+    };
+    let host = &mut site.hosts[number];
+    host.reboot(&mut site.ledger);
+    let lost = || {
+        plan.effects
+            .iter()
+            .filter_map(|it| if let Effect::DataLost(data) = it { Some(data.name()) } else { None })
+    };
+    let is_spared = |name: &str| host.is_connected && lost().all(|it| it != name);
+    host.volumes.retain(|id, _| is_spared(&title(id)));
+    let mut numbers = 0_usize..;
+    host.kept.retain(|_| is_spared(&numbers.next().unwrap_or_default().to_string()));
+    site.ledger.acknowledged.forget_lost(&site.hosts);
+    site.hosts[number] = Host::new(number);
+    site.hosts[number].returns_at = site.ticks + site.rng.between(1, 10);
+    site.note(format_args!("host {number} with {agent:?} is replaced"));
+    site.ledger.acknowledged.check(&site.hosts)
 }
 
 /// Returns whether a snapshot has the host's volumes, each in an earlier generation. Nothing distinguishes two copies of one.

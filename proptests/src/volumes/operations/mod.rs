@@ -17,14 +17,16 @@ use self::people::People;
 use super::ledger::CONTENT;
 use super::site::Site;
 use super::workloads::{GROUP, STATELESS};
+use super::writes::WRITES;
 use super::{FAULT_TICKS, Outcome, operator};
 use crate::invariants::{Violation, require};
 
 /// The planted bugs, each with the invariant that must detect it.
-pub const BUGS: [(&str, &str); 4] = [
+pub const BUGS: [(&str, &str); 5] = [
     ("StopNotAnnounced", PLANNED),
     ("CancelledWorkContinues", PLANNED),
     ("StalePlanConfirmed", CONFIRMED),
+    ("KeptCopiesIgnored", WRITES),
     ("OlderCopyStarted", CONTENT),
 ];
 /// It includes the ten minutes for which a drain waits for a service.
@@ -71,6 +73,7 @@ fn simulate(site: &mut Site, has_faults: bool) -> Result<(), Violation> {
 fn tick(site: &mut Site, people: &mut People, disks: &mut Disks) -> Result<(), Violation> {
     people.contract.observe(site)?;
     site.tick()?;
+    people.contract.observe(site)?;
     disks.exchange(site);
     people.contract.observe(site)?;
     surroundings::run_backups(site);

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use platform_state::backups::{Phase, Transfer};
 use scheduler_core::Host as _;
 use scheduler_core::model::operations::{
-    Backup, CopyStage, Drain, DrainOptions, ProjectCopy, Restore, RestoreStage, Work,
+    Backup, CopyStage, Discarded, Drain, DrainOptions, ProjectCopy, Restore, RestoreStage,
+    RetiredHost, Retirement, Work,
 };
 use scheduler_core::model::{Job, Service, Spec};
 use scheduler_core::operations::removal::{Scope, Selection, Visibility, Volumes, select};
@@ -27,6 +28,8 @@ const SERVICES: [&str; 4] = ["db", "etcd1", "etcd2", "web"];
 #[derive(Clone, Debug)]
 pub(super) enum Request {
     Drain(AgentId, DrainOptions),
+    /// Marks an agent gone, and gives up the data with these names.
+    Retirement(AgentId, Discarded),
     Removal(&'static str, Selection),
     Restore(String),
     /// Restores those volumes of a project that no connected agent has.
@@ -61,16 +64,23 @@ impl Request {
     }
 
     pub(super) fn generate(site: &mut Site) -> Option<Self> {
+        // Only a backup brings a volume back that was given up.
+        let may_lose = super::surroundings::is_saved(site);
         let rng = &mut site.rng;
         let service = rng.pick(&SERVICES).copied().filter(|_| rng.chance(600));
         let target = service.map_or_else(|| GROUP.to_owned(), |name| format!("{GROUP}/{name}"));
-        Some(match rng.below(20) {
+        Some(match rng.below(22) {
             0..=6 => {
                 let agent = rng.pick(&site.hosts)?.agent?;
                 let (stops_services, leaves_no_volume) = (rng.chance(250), rng.chance(500));
                 Self::Drain(
                     agent,
-                    DrainOptions { stops_services, leaves_no_volume, ..DrainOptions::default() },
+                    DrainOptions {
+                        stops_services,
+                        leaves_no_volume,
+                        mark_gone: rng.chance(200),
+                        ..DrainOptions::default()
+                    },
                 )
             }
             7..=8 => {
@@ -82,6 +92,11 @@ impl Request {
             11..=13 => Self::Restore(target),
             14..=15 => Self::RestoreLost(GROUP),
             16..=17 => Self::Copy,
+            18..=19 if may_lose => {
+                let discarded =
+                    if rng.chance(500) { Discarded::everything() } else { Discarded::default() };
+                Self::Retirement(rng.pick(&site.hosts)?.agent?, discarded)
+            }
             _ => Self::Backup(if rng.chance(300) { String::new() } else { target }),
         })
     }
@@ -100,6 +115,11 @@ impl Request {
         };
         match self {
             Self::Drain(agent, options) => Some(Work::Drain(Drain::new(*agent, *options))),
+            Self::Retirement(agent, discarded) => Some(Work::Retirement(Retirement::new(
+                RetiredHost::Agent(*agent),
+                true,
+                discarded.clone(),
+            ))),
             Self::Removal(project, selection) => {
                 let (removal, _) =
                     select((state, view), &path(project), selection, &Administrator).ok()?;

@@ -55,6 +55,7 @@ pub(in crate::operations) fn only_copies(
         .flat_map(Part::volumes)
         .map(|volume| HostData::Volume(volume.describe().into()));
     let copies = state.inventories.get(&agent).into_iter().flat_map(|known| &known.copies);
+    let copies = copies.filter(|_| !crate::planted("KeptCopiesIgnored"));
     let jobs = state.jobs.values().filter(|job| !job.is_removed && has_results(job, agent));
     let services = state.services.values().filter(|own| !own.is_removed);
     let services = services.filter(|service| has_files(state, service, agent));
