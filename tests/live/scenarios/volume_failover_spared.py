@@ -30,7 +30,7 @@ WRITER = {
 RESTIC = """#!/bin/sh
 case " $* " in *" ls "* | *" restore "*)
   for flag in {directory}/denied-*; do
-    ip -o address | grep -q " ${{flag##*denied-}}/" && echo "403 Forbidden" >&2 && exit 1
+    ip -o address | grep -qF " ${{flag##*denied-}}/" && echo "403 Forbidden" >&2 && exit 1
   done
 esac
 exec {restic} "$@"
