@@ -53,5 +53,7 @@ def run(mesolith: str, _: Random) -> None:
         wait("the start on the older copy", lambda: rows.read_text() == "row\n" * 2)
         assert "no outdated volume" in user.run("service", "accept-volumes", "db", status=1).stderr
 
+        cluster.kill("agent-1")
+        wait("the disconnection", lambda: volume(user)["state"] == "unreachable")
         cluster.cli("agent", "gone", volume(user)["agentId"], "--yes")
         wait_held(user, "is lost")
