@@ -58,6 +58,7 @@ test("an operator restores a backup, puts back the replaced data, and deletes a 
   const act = async (label) => {
     await page.getByRole("button", { name: label }).first().click();
     await see(VOLUME, "dialog");
+    if (label === "Restore") await see("is replaced by its earlier data", "dialog");
     await confirm();
   };
   await see("On its own disk", "table");

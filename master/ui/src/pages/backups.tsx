@@ -1,9 +1,10 @@
 // The backups of volumes, their restores, and the copies that hosts keep of replaced data.
 import type { VNode } from "preact";
-import { refresh, type Result, send, useApi } from "../api";
+import { refresh, type Result, useApi } from "../api";
 import { Action, useIsLive, useMay } from "../components/action";
 import { Card, Empty, Load, Properties, Tabs, Time } from "../components/basics";
 import { paged } from "../components/builtin";
+import { changeBackups, RestoreButton } from "../components/restore";
 import { type Column, Rows, Table } from "../components/table";
 import { bytes, dateTime, duration, sentence } from "../format";
 import type { BackupDrill, BackupOverview, BackupSubject, KeptCopies, KeptCopy, UnprotectedMount, VolumeBackup, VolumeTransfer } from "../responses";
@@ -12,10 +13,8 @@ import type { BackupDrill, BackupOverview, BackupSubject, KeptCopies, KeptCopy, 
 const ENDED_MAX = 5;
 const PHASE_TONES: Record<string, string> = { done: "good", failed: "bad", waiting: "warn" };
 
-async function change(method: string, path: string, body?: object): Promise<void> {
-  // A page cannot follow a redirect to the leader.
-  const headers = { "Content-Type": "application/json", "Mesolith-Forward": "true" };
-  await send(`./api/backups/${path}`, { method, headers, body: body && JSON.stringify(body) });
+async function deleteCopy(id: string): Promise<void> {
+  await changeBackups("DELETE", `copies/${id}`);
   refresh();
 }
 
@@ -74,12 +73,12 @@ function Restore({ backup: { volumes, snapshot, atMs } }: { backup: VolumeBackup
   const may = useMay();
   return volumes.every((it) => may("define", it)) ? (
     <div class="end">
-      <Action label="Restore" subject={volumes.join(", ")} danger run={() => change("POST", "restores", { snapshot })}>
+      <RestoreButton subject={volumes.join(", ")} path="restores" body={{ snapshot }}>
         <p>
           The data returns to <b>{dateTime(atMs)}</b>, and the services that use it stop briefly. The present data stays under “Kept
           copies” for seven days.
         </p>
-      </Action>
+      </RestoreButton>
     </div>
   ) : null;
 }
@@ -104,17 +103,17 @@ function History({ result }: { result: Result<BackupOverview> }): VNode {
 function CopyActions({ copy, all }: { copy: KeptCopy; all: KeptCopy[] }): VNode | null {
   // Volumes that were replaced together return together.
   const together = all.filter((it) => it.id === copy.id || (copy.transfer !== null && it.transfer === copy.transfer && !it.isDeleting));
-  const restore = (): Promise<void> => change("POST", "reinstatements", { copies: together.map((it) => it.id) });
+  const copies = together.map((it) => it.id);
   return useMay()("define", copy.volume) && !copy.isDeleting ? (
     <div class="end">
-      <Action label="Restore" subject={together.map((it) => it.volume).join(", ")} danger run={restore}>
+      <RestoreButton subject={together.map((it) => it.volume).join(", ")} path="reinstatements" body={{ copies }}>
         <p>
           The data returns to what {copy.host} set aside at <b>{dateTime(copy.keptMs)}</b>, and the services that use it stop briefly. The
           present data is kept in turn.
         </p>
         {together.some((it) => !it.isIntact) && <p class="notice warn">This copy may be incomplete.</p>}
-      </Action>
-      <Action label="Delete" subject={`the copy of ${copy.volume}`} danger run={() => change("DELETE", `copies/${copy.id}`)}>
+      </RestoreButton>
+      <Action label="Delete" subject={`the copy of ${copy.volume}`} danger run={() => deleteCopy(copy.id)}>
         <p>It is deleted from {copy.host} for good. It may have writes that no backup has.</p>
       </Action>
     </div>
