@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use platform_state::backups::{Backup, Command, Content, Phase, Source, Transfer};
 use scheduler_core::Host as _;
-use scheduler_core::services::backup_hold;
+use scheduler_core::services::{backup_hold, status};
 use scheduler_core::volumes::driver::Driver;
 use scheduler_core::volumes::transfers::{plan_move, plan_restore};
 use statemachine::Time;
@@ -78,8 +78,15 @@ fn start(site: &mut Site, transfer: &Transfer) -> Result<(), Violation> {
 
 /// Returns whether all hosts are back, and no transfer can end by itself.
 pub(super) fn is_at_rest(site: &Site) -> bool {
+    let (state, view) = (site.harness.state(), site.harness.host.view());
+    // A move waits while another member of its set is down, which only a restore may end.
+    let awaits_turn = |it: &Transfer| {
+        matches!((&it.source, &it.phase), (Source::Agent(_), Phase::Copying(_)))
+            && state.services.values().any(|own| status(state, view, own).turn.is_some())
+    };
     let is_progressing = |it: &Transfer| {
         it.phase.target().is_none_or(|target| connected(&site.hosts, target).is_some())
+            && !awaits_turn(it)
     };
     site.hosts.iter().all(|it| it.is_connected)
         && !active(site).iter().any(|it| is_progressing(&it.1))
@@ -161,6 +168,7 @@ pub(super) fn disturb(site: &mut Site) {
         host.reboot(&mut site.ledger);
     }
     if matches!(fault, "wiped" | "gone") {
+        site.ledger.acknowledged.lost.extend(host.volumes.clone());
         *host = Host::new(number);
     }
     if fault == "gone" {

@@ -24,6 +24,8 @@ pub(super) struct Writes {
     newest: BTreeSet<(String, u64)>,
     /// The volumes whose data a requested restore has replaced.
     pub(super) replaced: BTreeSet<String>,
+    /// The writes that were on a lost disk. A move may have left one in a copy that nothing has named.
+    pub(super) lost: BTreeSet<(String, u64)>,
     /// The volumes that a confirmed plan destroys.
     pub(super) doomed: BTreeSet<String>,
 }
@@ -53,7 +55,7 @@ impl Writes {
                 || host
                     .kept
                     .iter()
-                    .filter(|it| self.is_named(it))
+                    .filter(|it| self.is_named(it) || self.lost.contains(&(id.clone(), *write)))
                     .any(|it| it.content == *write && it.id == *id)
         })
     }

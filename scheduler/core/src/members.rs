@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use container_model::{Flag, NODE_HOSTNAME, TASK_SLOT, expand};
+use statemachine::AgentId;
 
 use crate::model::{Instance, Path, Scale, Service, Spec, State};
 use crate::template::{GroupVolume, MountSource, Template};
@@ -32,6 +33,21 @@ pub fn set_size(state: &State, service: &Service) -> usize {
     };
     let others: usize = peers(state, service).map(|other| count(other)).sum();
     if others > 0 || is_own_set(service) { others + count(service) } else { 0 }
+}
+
+/// Returns how many members of a service's set may be down after a planned stop of one of its instances.
+pub(crate) fn max_down(service: &Service) -> usize {
+    let settings = service.current.spec.lifecycle.members.as_ref();
+    settings.and_then(|own| own.max_down).unwrap_or(1) as usize
+}
+
+/// Counts the running members of a service's set on an agent, if they are too many to stop and not the whole set.
+pub(crate) fn crowd_on(state: &State, service: &Service, agent: AgentId) -> Option<usize> {
+    let services = peers(state, service).map(AsRef::as_ref).chain([service]);
+    let running = services.flat_map(|own| own.instances.values()).filter(|it| !it.is_stopped());
+    let (here, elsewhere): (Vec<_>, Vec<_>) = running.partition(|it| it.agent == agent);
+    (belongs(state, service) && here.len() > max_down(service) && !elsewhere.is_empty())
+        .then_some(here.len())
 }
 
 /// Marathon's API keeps Marathon's semantics.

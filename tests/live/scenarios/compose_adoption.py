@@ -64,15 +64,13 @@ def exports(hosts: Hosts) -> list[tuple[int, str]]:
 
 
 def adopt(project: Project, user: str) -> dict[str, dict]:
-    """Starts containers that are not kept, because of their `user`, and then requests that they are. Returns the definitions."""
-    service = {"image": "stateful", "restart": "always", "command": COMMAND, "scale": 0, "x-mesolith": {"withdrawal": "0s"}}
-    project.write({"compose.yaml": json.dumps({"services": dict.fromkeys(SERVICES, service)})})
-    project.run("compose", "up", "-d")
+    """Starts apps of Marathon's API, whose containers are not kept, and then requests that they are. Returns the definitions."""
+    project.write({"compose.yaml": json.dumps({"services": {name: {"image": "stateful"} for name in SERVICES}})})
+    app = {"args": COMMAND, "user": user, "cpus": 0.01, "mem": 32, "portDefinitions": [], "mesolith": {"withdrawalSeconds": 0}}
+    app |= {"container": {"type": "DOCKER", "docker": {"image": "stateful"}}}
+    status, body = project.hosts.request("PUT", "/v2/groups/shop", {"apps": [app | {"id": name} for name in SERVICES]})
+    assert status < 300, body
     specs = {it: json.loads(project.hosts.request("GET", f"/api/workloads/services/shop/{it}")[1])["spec"] for it in SERVICES}
-    project.run("compose", "down")
-    for spec in specs.values():
-        spec["instances"], spec["template"]["containers"][0]["user"] = 1, user
-    deploy(project, {name: it | {"lifecycle": {}} for name, it in specs.items()})
     for name in SERVICES:
         wait_for_successor(project, name, set())
     before = list(map(project.instances, SERVICES))

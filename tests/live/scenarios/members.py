@@ -4,6 +4,7 @@ import base64
 import contextlib
 import json
 import os
+import subprocess
 import threading
 import time
 import urllib.request
@@ -36,6 +37,15 @@ class Store:
         result = self.site.compose("store", *words, check=False)
         assert (result.returncode == 0) == check, result
         return result.stdout + result.stderr
+
+    def start_release(self) -> None:
+        """Submits a new release, and kills its client."""
+        self.define()
+        command = [self.site.hosts.mesolith, "compose", "--namespace=team", "up", "--detach"]
+        quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
+        with subprocess.Popen(command, cwd=self.directory, env=self.site.environment, **quiet) as client:
+            wait("the release", lambda: "deploying" in self.site.hosts.cli("service", "list"))
+            client.kill()
 
     def define(self, *flags: str) -> None:
         self.release += 1
@@ -117,8 +127,7 @@ def bad_release(store: Store, _: Random) -> None:
 def refusal(store: Store, random: Random) -> None:
     slot = random.randint(1, len(PORTS))
     store.shell(slot, "touch /tmp/hold")
-    store.define()
-    store.compose("up", "--detach")
+    store.start_release()
     wait("the refusal", lambda: "held" in store.site.hosts.cli("service", "show", "team/store/etcd"), store.site.timeout)
     for own in range(1, len(PORTS) + 1):
         store.site.compose("store", "exec", "--index", str(own), "etcd", "rm", "-f", "/tmp/hold", check=False)
@@ -127,8 +136,8 @@ def refusal(store: Store, random: Random) -> None:
 
 def two_drains(store: Store, random: Random) -> None:
     hosts = store.site.hosts
-    volumes = json.loads(hosts.cli("service", "volumes", "--json"))["volumes"]
-    names = random.sample(sorted({volume["hostname"] for volume in volumes}), 2)
+    volumes = json.loads(hosts.cli("service", "volumes", "--json"))
+    names = random.sample(sorted({volume["host"] for volume in volumes}), 2)
     for name in names:
         hosts.cli("agent", "drain", name, "--stop-services")
     wait("the second drain to wait", lambda: "a member stops" in hosts.cli("service", "show", "team/store/etcd"), store.site.timeout)
@@ -139,14 +148,13 @@ def two_drains(store: Store, random: Random) -> None:
 
 def move(store: Store, random: Random) -> None:
     hosts = store.site.hosts
-    name = random.choice(json.loads(hosts.cli("service", "volumes", "--json"))["volumes"])["hostname"]
+    name = random.choice(json.loads(hosts.cli("service", "volumes", "--json")))["host"]
     hosts.cli("node", "drain", name, "--wait", timeout=store.site.timeout)
     hosts.cli("agent", "reactivate", name)
 
 
 def killed_leader(store: Store, random: Random) -> None:
-    store.define()
-    store.compose("up", "--detach")
+    store.start_release()
     time.sleep(random.uniform(0, 10))
     store.site.hosts.leader().kill_master()
     wait("a leader", lambda: store.site.hosts.cli("service", "list", check=False).returncode == 0)

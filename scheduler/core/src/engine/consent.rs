@@ -2,7 +2,6 @@
 //!
 //! Refusals are journaled. A consent is the leader's memory, and lasts only until the state of the set changes.
 
-use std::collections::BTreeMap;
 use std::mem::discriminant;
 
 use platform_state::backups::Transfer;
@@ -10,6 +9,7 @@ use statemachine::{AgentId, TaskId, Time};
 use task_orders::Order;
 use task_preparation::observation::Inquiry;
 
+use super::stop_requests::{Request, Response};
 use super::{Scheduler, Step};
 use crate::event::Event;
 use crate::model::{Instance, Path, Refusal, Service, Workload};
@@ -24,27 +24,6 @@ const RETRY_MS: u64 = 1000;
 const CONSENT_MS: u64 = 5000;
 /// An inquiry without a response counts as refused after this time.
 const SILENCE_MS: u64 = Members::TIMEOUT_MS + 10_000;
-
-/// The inquiries about the tasks of each service.
-pub(super) type Consents = BTreeMap<Path, BTreeMap<TaskId, Request>>;
-
-#[derive(Debug)]
-pub(super) struct Request {
-    agent: AgentId,
-    sent_at: Time,
-    /// When the latest response arrived, or else when the first inquiry was sent.
-    updated_at: Time,
-    response: Response,
-    /// Whether `updated_at` has yet to be set for a response.
-    is_new: bool,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Response {
-    Awaited,
-    Consent,
-    Refusal(Refusal),
-}
 
 impl Scheduler {
     /// Notes the result of a command that was requested from this agent.

@@ -51,6 +51,7 @@ mod review;
 mod search;
 mod sharing;
 mod shortlist;
+mod stop_requests;
 mod subscription;
 mod successor_requests;
 mod successors;
@@ -123,7 +124,7 @@ pub struct Scheduler {
     successors: successor_requests::Requests,
     move_preparations: preparation::MovePreparations,
     watches: BTreeMap<Path, watch::Watch>,
-    consents: consent::Consents,
+    consents: stop_requests::Consents,
     /// The services whose rollout waits for its turn in a member set.
     queued: BTreeSet<Path>,
     /// The services that wait for each prerequisite.

@@ -20,7 +20,7 @@ use crate::placement::{
     Demand, Explanation, Obstacle, Rejected, Shortage, Site, Spread, fits_when_empty, simulate,
 };
 use crate::preemption::{explain_wait, is_withheld, select};
-use crate::waits::{Outlook, Remedy, Turn, Wait};
+use crate::waits::{Outlook, Remedy, Turn, TurnCause, Wait};
 
 /// The maximum number of instances per service for which evictions are predicted.
 const FORECAST_EVICTIONS_MAX: usize = 100;
@@ -39,7 +39,7 @@ pub struct Status {
     /// The number of instances that delay a drain or maintenance window until they are replaced.
     pub evacuating: usize,
     pub hold: Option<Hold>,
-    /// The first planned stop that waits for its member set.
+    /// A planned stop that waits for its member set. One that only waits to be the last hides no other.
     pub turn: Option<Turn>,
     /// The instances that wait for an agent.
     pub demand: Option<Demand>,
@@ -101,7 +101,7 @@ pub fn status(state: &State, view: View<'_>, service: &Service) -> Status {
         waiting: plan.waiting,
         evacuating: plan.evacuating,
         hold: plan.preparers.first().map(|(_, agent)| Hold::Preparation(*agent)).or(plan.hold),
-        turn: plan.turns.into_values().flatten().next(),
+        turn: plan.turns.into_values().flatten().min_by_key(|it| it.cause == TurnCause::Last),
         demand: plan.launch.map(|(_, demand)| demand),
     }
 }

@@ -12,7 +12,7 @@ use super::handover::is_heir;
 use super::survey::{Member, Standing, Timer, survey};
 use super::versions::launched_version;
 use crate::host::View;
-use crate::members::{continues, is_own_set, peers};
+use crate::members::{continues, is_own_set, max_down, peers};
 use crate::model::{Instance, Path, Refusal, Scale, Service, State, StopCause};
 use crate::volumes::members::volume_agent;
 use crate::volumes::users::{is_held, reservations};
@@ -56,9 +56,8 @@ impl Roster {
         {
             return None;
         }
-        let settings = service.current.spec.lifecycle.members.as_ref();
         let mut roster = Self {
-            max_down: settings.and_then(|own| own.max_down).unwrap_or(1) as usize,
+            max_down: max_down(service),
             own: Count::default(),
             lacking: Vec::new(),
             has_earlier: false,

@@ -80,7 +80,11 @@ proptest! {
         let (before, recorded) = (harness.backup(), harness.host.events.len());
         let (planned, volumes) = (plan(&harness, &drain(agent, stops_services)), volumes_on(&harness, agent));
         let Ok(number) = submit(&mut harness, drain(agent, stops_services)) else {
-            prop_assert!(planned.is_err() && !stops_services && harness.backup() == before);
+            let costs_quorum = shapes.iter().enumerate().any(|(index, &(is_stateful, ..))| {
+                let members = harness.instances(&format!("s{index}"));
+                is_stateful && (2..members.len()).contains(&members.iter().filter(|it| it.agent == agent).count())
+            });
+            prop_assert!(planned.is_err() && (!stops_services || costs_quorum) && harness.backup() == before);
             return Ok(());
         };
         let effects = planned.expect("the dry run agrees").effects;

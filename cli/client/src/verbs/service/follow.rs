@@ -158,7 +158,8 @@ impl WaitFlags {
                 let is_held = self.is_for_project && it.stopping > 0 && it.reason.is_some();
                 is_held || it.waiting + it.unhealthy > 0 || failure(it, &deployment).is_some()
             };
-            if reached > best || !pending.iter().any(is_stuck) {
+            let is_blocked = !pending.is_empty() && pending.iter().all(awaits_turn);
+            if reached > best || !(pending.iter().any(is_stuck) || is_blocked) {
                 (progress_at, best) = (Instant::now(), best.max(reached));
             } else if progress_at.elapsed() >= self.timeout {
                 let verb = if self.is_for_project { "compose" } else { "service" };
@@ -171,6 +172,11 @@ impl WaitFlags {
             tokio::time::sleep(pause.max((started.elapsed() / 20).min(POLL_INTERVAL_MAX))).await;
         }
     }
+}
+
+/// Returns whether a service waits for its member set. If all do, no member is starting.
+fn awaits_turn(service: &ServiceSummary) -> bool {
+    service.reason_code.as_deref() == Some(Code::MEMBER_SET.name)
 }
 
 /// Prints the outcome of a deployment, after the output of the task that failed it unless `printed` says that it was read.

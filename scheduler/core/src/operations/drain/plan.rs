@@ -9,6 +9,7 @@ use statemachine::resources::Resources;
 
 use crate::drain::{Departure, Treatment, departures};
 use crate::host::View;
+use crate::members::crowd_on;
 use crate::model::operations::{Drain, Effect, HostData, Plan};
 use crate::model::{Path, Scale, Service, State, Workload};
 use crate::operations::host::data::{check_named, only_copies};
@@ -60,6 +61,7 @@ pub(super) fn forecast(drain: &Drain, state: &State, view: View<'_>) -> Result<F
             }
         };
         if let Some(service) = service {
+            check_set(drain, state, service, departure.treatment)?;
             planner.plan_service(service, &departure);
         }
     }
@@ -84,6 +86,24 @@ pub(super) fn forecast(drain: &Drain, state: &State, view: View<'_>) -> Result<F
     effects.extend(has_frameworks.then_some(Effect::TasksKilled));
     effects.extend(drain.options.mark_gone.then_some(Effect::AgentRemoved));
     Ok(Forecast { plan: Plan { effects: effects.into_iter().collect() }, moves, users })
+}
+
+/// Rejects a drain that would leave more members of a set stopped than its rule allows, and so wait forever.
+fn check_set(
+    drain: &Drain,
+    state: &State,
+    service: &Service,
+    treatment: Treatment,
+) -> Result<(), String> {
+    let waits = treatment == Treatment::Stop && drain.options.max_grace_ns.is_none();
+    match crowd_on(state, service, drain.agent).filter(|_| waits && drain.options.stops_services) {
+        None => Ok(()),
+        Some(count) => Err(format!(
+            "the host has {count} members of the set of {}, which could lose its quorum; move them by a drain \
+             without --stop-services, or stop them anyway with --max-grace-period",
+            service.id
+        )),
+    }
 }
 
 struct Planner<'a> {
