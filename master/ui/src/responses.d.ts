@@ -37,8 +37,10 @@ export type BackupDrill = { atMs: number; backupMs: number; failure: string | nu
 export type BackupOverview = {
   backups: Array<VolumeBackup>;
   drills: Array<BackupDrill>;
+  exposure?: string | null;
   intervalMs: number;
   isAppendOnly: boolean;
+  isAppendOnlyUnknown: boolean;
   isEnabled: boolean;
   isPrunedExternally: boolean;
   isRehearsal: boolean;
@@ -56,6 +58,7 @@ export type BackupSubject = {
   failure: string | null;
   host: string | null;
   isExcluded: boolean;
+  isOnOwnDisk: boolean;
   isOverdue: boolean;
   lastMs: number | null;
   name: string;
@@ -237,6 +240,14 @@ export type ExternalVolume = {
 };
 export type FailedIndexes = { count: number; indexes: string; };
 export type Failover = { maxLoss: Seconds; };
+export type FailoverOutlook = {
+  blocked: string | null;
+  host: string | null;
+  index: number | null;
+  lossSeconds: number | null;
+  savedAt: string | null;
+  successor: string | null;
+};
 export type Failure = {
   appId: string;
   host: string;
@@ -264,6 +275,7 @@ export type GroupVolume = {
   origin?: string | null;
   prunes?: Array<string>;
   seed?: Record<string, File>;
+  shared?: boolean;
   size: number;
   subpath?: string | null;
 };
@@ -487,6 +499,7 @@ export type KeptCopy = {
   isIntact: boolean;
   keptMs: number;
   kind: string;
+  path: string | null;
   transfer: number | null;
   volume: string;
 };
@@ -497,6 +510,7 @@ export type Lifecycle = {
   failover?: Failover | null;
   homes?: Array<string> | null;
   keepsContainers?: boolean;
+  members?: Members | null;
   monitor?: Seconds | null;
   restart?: Restart;
   retries?: number | null;
@@ -530,6 +544,13 @@ export type LogShipping = { headersSecret?: string | null; problems: Record<stri
 export type LogStream = "stdout" | "stderr" | "access" | "error";
 export type Member = { level: MemberLevel; name: string; };
 export type MemberLevel = "viewer" | "operator" | "unknown";
+export type Members = {
+  independent?: boolean;
+  maxDown?: number | null;
+  mayStop?: Array<string>;
+  ordered?: boolean;
+  set?: string | null;
+};
 export type Methods = { authenticates: boolean; hasForm: boolean; hasPasswords: boolean; hasSso: boolean; };
 export type Milestone = "started" | "deployed";
 export type Missed = "skip" | "latest" | "all";
@@ -682,7 +703,7 @@ export type Probe = { command: Command; }
 export type Problem = { code: ErrorCode; deployments: Array<Lock>; details: Array<InvalidField>; message: string; };
 export type ProjectRecords = { homes: Record<string, HostPaths>; images: Record<string, string>; isolated: boolean; };
 export type Proxy = { connections: number; hostname: string; ports: Array<number>; problems: Array<string>; };
-export type PublishedPort = { loopback?: boolean; port: number; protocol?: Transport; target: number; };
+export type PublishedPort = { loopback?: boolean; port: number; protocol?: Transport; slot?: number | null; target: number; };
 export type Pushed = { architectures: Array<string>; hosts: number; missing: Array<string>; };
 export type PushedImage = {
   bytes: number;
@@ -736,6 +757,7 @@ export type ReadinessCheck = {
   timeout: Seconds;
   tls?: boolean;
 };
+export type RecoveryKey = { key: string; };
 export type Release = {
   author: string | null;
   current: boolean;
@@ -787,6 +809,8 @@ export type ReleasedService = {
 export type Releases = { releases: Array<Release>; };
 export type Resources = { cpus: Amount; disk?: Amount; gpus?: number; mem: Amount; networkBandwidth?: Amount; };
 export type Restart = "always" | "never" | "onFailure";
+export type RestoredAccess = { grants: Array<RestoredGrant>; isUnconfirmed: boolean; };
+export type RestoredGrant = { access: string; holder: string; revocation: string; };
 export type Role = "master" | "agent";
 export type Route = {
   allowFrom?: Array<string>;
@@ -891,6 +915,7 @@ export type Service = {
   deployments: Array<Deployment>;
   desired: number;
   evacuating: number;
+  failover: Array<FailoverOutlook>;
   frameworkId: string | null;
   hasDocument: boolean;
   hasStaleFiles: boolean | null;
@@ -1123,6 +1148,8 @@ export type Victim = {
 export type Volume = { constraints?: Array<Rule>; disk?: Disk; maxSize?: number | null; name: string; size: number; };
 export type Volume2 = {
   agentId: string;
+  copy: string | null;
+  generation: number | null;
   host: string;
   index: number | null;
   instance: string;
@@ -1140,7 +1167,7 @@ export type Volume2 = {
 };
 export type VolumeBackup = { atMs: number; bytes: number; snapshot: string; volumes: Array<string>; };
 export type VolumeKind = "named" | "external" | "directory" | "file" | "anchor" | "anonymous" | "hostPath";
-export type VolumeState = "in-use" | "idle" | "retained" | "unreachable" | "lost" | "destroying" | "unknown";
+export type VolumeState = "in-use" | "idle" | "retained" | "unreachable" | "lost" | "outdated" | "destroying" | "unknown";
 export type VolumeTransfer = {
   atMs: number;
   backupMs: number | null;
