@@ -3,10 +3,12 @@
 use platform_state::backups::Phase;
 use scheduler_core::services::Command;
 use scheduler_core::volumes::driver::Driver;
+use scheduler_core::volumes::{VolumeState, list};
 use statemachine::agent::MarkGone;
 
+use super::ledger::SETTLED;
 use super::site::Site;
-use crate::invariants::Violation;
+use crate::invariants::{Violation, require};
 
 /// Enough for every host to reconnect, or for a task to restart.
 const TICKS: usize = 20;
@@ -39,5 +41,13 @@ pub(super) fn restore(site: &mut Site, backup: &Backup) -> Result<(), Violation>
     }
     site.harness.request(&Command::ConfirmRestore).expect("a confirmation is always accepted");
     (0..TICKS).try_for_each(|_| site.tick())?;
-    site.check_settled()
+    site.check_settled()?;
+    check_known(site)
+}
+
+/// Checks that the restored masters know which host has each volume. A writer that they have lost would keep running.
+fn check_known(site: &Site) -> Result<(), Violation> {
+    let mut volumes = list(site.harness.state(), site.harness.cluster()).into_iter();
+    let unknown = volumes.find(|volume| volume.state != VolumeState::InUse);
+    require(unknown.is_none(), SETTLED, || format!("the masters list {unknown:?}"))
 }

@@ -140,7 +140,8 @@ def two_drains(store: Store, random: Random) -> None:
     names = random.sample(sorted({volume["host"] for volume in volumes}), 2)
     for name in names:
         hosts.cli("agent", "drain", name, "--stop-services")
-    wait("the second drain to wait", lambda: "a member stops" in hosts.cli("service", "show", "team/store/etcd"), store.site.timeout)
+    [number] = [row.split()[0] for row in hosts.cli("operation", "list").splitlines() if names[1] in row.split()]
+    wait("the second drain to wait", lambda: "a member stops" in hosts.cli("operation", "show", number), store.site.timeout)
     time.sleep(5)
     for name in reversed(names):
         hosts.cli("agent", "reactivate", name)
