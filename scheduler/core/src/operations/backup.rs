@@ -33,6 +33,11 @@ impl Backup {
         })
     }
 
+    /// Returns the number of volumes that it must save.
+    fn count(&self, state: &State, view: View<'_>) -> usize {
+        self.parts(&units(state, view.cluster)).map(|part| part.names.len()).sum()
+    }
+
     fn request(&self) -> backups::Command {
         backups::Command::RequestBackup { path: self.path.clone() }
     }
@@ -104,8 +109,7 @@ impl Driver for Backup {
 
     fn admit(&self, state: &State, view: View<'_>) -> Result<Admitted, Rejection> {
         state.platform.decide(view.now, &self.request().into())?;
-        let all = units(state, view.cluster);
-        let count = self.parts(&all).map(|part| part.names.len()).sum();
+        let count = self.count(state, view);
         let unsaved = unprotected(state).into_iter().filter(|mount| mount.is_under(&self.path));
         let mut effects: Vec<Effect> = unsaved
             .map(|mount| Effect::Unsaved {
@@ -147,6 +151,11 @@ impl Driver for Backup {
             return Ok(None);
         }
         let effects = context.operation.plan.effects.iter();
+        let count = self.count(context.state, context.view);
+        if effects.clone().any(|it| matches!(it, Effect::VolumesSaved(planned) if *planned > count))
+        {
+            failures.push("a volume or its service was removed during the backup".into());
+        }
         let at_risk = effects.filter(|it| matches!(it, Effect::Unsaved { is_at_risk: true, .. }));
         failures.extend(at_risk.map(ToString::to_string));
         if failures.is_empty() {

@@ -222,7 +222,7 @@ fn copy(
     let user = if is_stopping {
         blocker(state, view.cluster, transfer)
     } else {
-        running_job(state, view.cluster, transfer)
+        running_job(state, view.cluster, transfer).map(|it| it.to_string())
     };
     let is_final = is_stopping
         && user.is_none()

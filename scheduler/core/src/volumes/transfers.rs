@@ -8,6 +8,7 @@ use bytes::Bytes;
 use platform_state::backups::{Backup, Phase, Source, Transfer, Volume};
 use statemachine::agent::Agent;
 use statemachine::resources::Resource;
+use statemachine::task::Task;
 use statemachine::{AgentId, Time};
 
 use super::group::writers;
@@ -179,18 +180,38 @@ pub(super) fn running_job(
         .find(|it| matches!(it, Workload::Job(_)))
 }
 
-/// Returns a workload that still uses a volume of a transfer on a connected agent.
+/// Returns a task that has a volume of a transfer, and a connected agent. It may have outlived its service while it was cut off.
+fn running_task<'a>(
+    state: &State,
+    cluster: &'a statemachine::State,
+    transfer: &Transfer,
+) -> Option<&'a Task> {
+    let is_own = |it: &Resource| {
+        it.volume_id().is_some()
+            && it.dynamic_reservation().is_some_and(|it| transfer.includes(&it.labels))
+    };
+    let agents = cluster.agents.values().filter(|it| it.total.iter().any(is_own));
+    let awaited = agents.filter(|it| is_awaited((state, cluster), transfer, it.id));
+    awaited.flat_map(|it| it.tasks.iter()).find_map(|key| {
+        let task: &Task = cluster.tasks.get(key)?;
+        (!task.state.is_terminal() && task.resources.iter().any(is_own)).then_some(task)
+    })
+}
+
+/// Names a workload or a task that still uses a volume of a transfer on a connected agent.
 pub(crate) fn blocker(
     state: &State,
     cluster: &statemachine::State,
     transfer: &Transfer,
-) -> Option<Workload> {
+) -> Option<String> {
     let service = instances(state, |it| transfer.includes(it))
         .find(|(_, it)| is_awaited((state, cluster), transfer, it.agent));
     service
-        .filter(|_| !crate::planted("WriterNotAwaited"))
         .map(|(it, _)| Workload::Service(it.id.clone()))
         .or_else(|| running_job(state, cluster, transfer))
+        .map(|it| it.to_string())
+        .or_else(|| Some(format!("task {}", running_task(state, cluster, transfer)?.key.task)))
+        .filter(|_| !crate::planted("WriterNotAwaited"))
 }
 
 /// Returns the rollback that a transfer extracts data for, as long as that has not stopped its project.
