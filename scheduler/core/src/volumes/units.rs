@@ -68,6 +68,17 @@ impl Part {
         self.resources.iter().map(|it| self.describe(it.clone()))
     }
 
+    /// Lists its volumes on an agent, which is their owner or has a former copy.
+    pub(crate) fn volumes_on(&self, cluster: &statemachine::State, agent: AgentId) -> Vec<Volume> {
+        if self.agent == Some(agent) {
+            return self.volumes().collect();
+        }
+        let holding =
+            cluster.agents.get(&agent).and_then(|it| super::Holding::on(it, &self.labels));
+        let resources = holding.into_iter().flat_map(super::Holding::volumes);
+        resources.map(|it| self.describe(it.clone())).collect()
+    }
+
     pub(super) fn describe(&self, resource: Resource) -> Volume {
         let name = if self.owner.is_empty() {
             resource.volume_id().map_or("", |it| it.1)

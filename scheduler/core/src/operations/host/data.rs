@@ -10,7 +10,7 @@ use crate::model::{Job, Run, Service, State};
 use crate::services::Rejection;
 use crate::volumes::targets::silent_agents;
 use crate::volumes::transfers::is_connected;
-use crate::volumes::units::{Part, Purpose, units};
+use crate::volumes::units::{Purpose, units};
 
 /// The maximum number of items that a rejection names.
 const NAMED_MAX: usize = 20;
@@ -51,8 +51,10 @@ pub(in crate::operations) fn only_copies(
     let all = units(state, view.cluster);
     let parts = all.iter().flat_map(|unit| &unit.parts);
     let volumes = parts
-        .filter(|part| part.agent == Some(agent) && part.purpose != Purpose::Tmpfs)
-        .flat_map(Part::volumes)
+        .filter(|part| part.purpose != Purpose::Tmpfs)
+        // A former copy counts while the owner is out of contact: its data may never have arrived there.
+        .filter(|part| part.agent.is_none_or(|it| it == agent || !is_connected(view.cluster, it)))
+        .flat_map(|part| part.volumes_on(view.cluster, agent))
         .map(|volume| HostData::Volume(volume.describe().into()));
     let copies = state.inventories.get(&agent).into_iter().flat_map(|known| &known.copies);
     let copies = copies.filter(|_| !crate::planted("KeptCopiesIgnored"));
