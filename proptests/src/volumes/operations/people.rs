@@ -127,8 +127,7 @@ impl People {
     /// Starts a release with the services that were removed.
     fn deploy(&mut self, site: &mut Site) -> Result<(), Violation> {
         let services = self.absent(site);
-        // The plan of a running move or restore does not name a service that starts on its volumes meanwhile.
-        if services.is_empty() || site.harness.state().platform.backups.active().next().is_some() {
+        if services.is_empty() {
             return Ok(());
         }
         let request = releases::Request { services, ..releases::Request::default() };

@@ -46,9 +46,21 @@ impl Review {
         };
     }
 
+    /// Notes the events that change which agents exist, are connected or drain.
     pub(super) fn note_cluster_event(&mut self, event: &statemachine::Event) {
-        use statemachine::Event::{AgentDrained, AgentGone, AgentReactivated};
+        use statemachine::Event as E;
         self.is_needed |= self.at.is_some()
-            && matches!(event, AgentDrained(_) | AgentReactivated(_) | AgentGone(_));
+            && matches!(
+                event,
+                E::AgentRegistered(_)
+                    | E::AgentReregistered(_)
+                    | E::AgentDisconnected(_)
+                    | E::AgentUnreachable(_)
+                    | E::AgentUnregistered(_)
+                    | E::AgentGone(_)
+                    | E::AgentForgotten(_)
+                    | E::AgentReactivated(_)
+                    | E::AgentDrained(_)
+            );
     }
 }

@@ -19,6 +19,8 @@ use crate::volumes::unprotected::unprotected;
 /// The results of a request so far.
 #[derive(Debug, Default)]
 struct Tally {
+    /// The number of volumes under its path now.
+    volumes: usize,
     pending: Vec<Wait>,
     failures: Vec<String>,
 }
@@ -33,11 +35,6 @@ impl Backup {
         })
     }
 
-    /// Returns the number of volumes that it must save.
-    fn count(&self, state: &State, view: View<'_>) -> usize {
-        self.parts(&units(state, view.cluster)).map(|part| part.names.len()).sum()
-    }
-
     fn request(&self) -> backups::Command {
         backups::Command::RequestBackup { path: self.path.clone() }
     }
@@ -50,6 +47,7 @@ impl Backup {
         let (mut tally, mut volumes_at) = (Tally::default(), since);
         for part in self.parts(&all) {
             let owner = &part.owner;
+            tally.volumes += part.names.len();
             tally.failures.extend(part.names.iter().filter(|_| part.agent.is_none()).map(|name| {
                 format!("{owner}/{name}: no agent has it; see `mesolith service volumes {owner}`")
             }));
@@ -109,7 +107,7 @@ impl Driver for Backup {
 
     fn admit(&self, state: &State, view: View<'_>) -> Result<Admitted, Rejection> {
         state.platform.decide(view.now, &self.request().into())?;
-        let count = self.count(state, view);
+        let count = self.parts(&units(state, view.cluster)).map(|part| part.names.len()).sum();
         let unsaved = unprotected(state).into_iter().filter(|mount| mount.is_under(&self.path));
         let mut effects: Vec<Effect> = unsaved
             .map(|mount| Effect::Unsaved {
@@ -146,13 +144,14 @@ impl Driver for Backup {
         if policy.is_none_or(|policy| policy.is_paused || policy.is_rehearsal) {
             return Err(Rejection::Conflict("backups were turned off".into()));
         }
-        let Tally { pending, mut failures } = self.tally(context);
+        let Tally { volumes, pending, mut failures } = self.tally(context);
         if !pending.is_empty() {
             return Ok(None);
         }
         let effects = context.operation.plan.effects.iter();
-        let count = self.count(context.state, context.view);
-        if effects.clone().any(|it| matches!(it, Effect::VolumesSaved(planned) if *planned > count))
+        if effects
+            .clone()
+            .any(|it| matches!(it, Effect::VolumesSaved(planned) if *planned > volumes))
         {
             failures.push("a volume or its service was removed during the backup".into());
         }

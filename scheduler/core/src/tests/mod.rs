@@ -17,6 +17,7 @@ mod health;
 mod images;
 mod ingress;
 mod jobs;
+mod latecomers;
 mod lending;
 mod lifecycle;
 mod lost_transfers;

@@ -10,7 +10,9 @@ use statemachine::{AgentId, Time};
 
 use super::restore::{is_doubtful, may_be_newer};
 use super::targets::{choose_target_with_space, has_volume};
-use super::transfers::{awaited_rollback, blocker, former_copies, is_connected, running_job};
+use super::transfers::{
+    Blocker, awaited_rollback, blocker, former_copies, is_connected, running_job,
+};
 use super::units::Unit;
 use crate::host::View;
 use crate::model::State;
@@ -222,7 +224,7 @@ fn copy(
     let user = if is_stopping {
         blocker(state, view.cluster, transfer)
     } else {
-        running_job(state, view.cluster, transfer).map(|it| it.to_string())
+        running_job(state, view.cluster, transfer).map(Blocker::Workload)
     };
     let is_final = is_stopping
         && user.is_none()

@@ -11,6 +11,7 @@ pub mod failover;
 pub(crate) mod group;
 mod holding;
 pub mod kept;
+pub(crate) mod latecomers;
 mod listing;
 pub mod matching;
 pub(crate) mod members;

@@ -1,6 +1,7 @@
 //! Plans moves and restores, and finds what they wait for and leave behind.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use platform_state::backups::{Backup, Phase, Source, Transfer, Volume};
 use statemachine::agent::Agent;
 use statemachine::resources::Resource;
 use statemachine::task::Task;
-use statemachine::{AgentId, Time};
+use statemachine::{AgentId, TaskId, Time};
 
 use super::group::writers;
 use super::holding::{locate_at, lost_history_end};
@@ -180,7 +181,8 @@ pub(super) fn running_job(
         .find(|it| matches!(it, Workload::Job(_)))
 }
 
-/// Returns a task that has a volume of a transfer, and a connected agent. It may have outlived its service while it was cut off.
+/// Returns a task on a connected agent that may have a volume of a transfer. One that has outlived its service while it was
+/// cut off counts until it is killed, because its mounts are no longer known.
 fn running_task<'a>(
     state: &State,
     cluster: &'a statemachine::State,
@@ -194,23 +196,43 @@ fn running_task<'a>(
     let awaited = agents.filter(|it| is_awaited((state, cluster), transfer, it.id));
     awaited.flat_map(|it| it.tasks.iter()).find_map(|key| {
         let task: &Task = cluster.tasks.get(key)?;
-        (!task.state.is_terminal() && task.resources.iter().any(is_own)).then_some(task)
+        let is_remnant = task.kill.is_some()
+            && state.framework == Some(key.framework)
+            && !state.owners.contains_key(&key.task);
+        (!task.state.is_terminal() && (is_remnant || task.resources.iter().any(is_own)))
+            .then_some(task)
     })
 }
 
-/// Names a workload or a task that still uses a volume of a transfer on a connected agent.
+/// What a transfer waits for.
+#[derive(Debug)]
+pub(crate) enum Blocker {
+    Workload(Workload),
+    Task(TaskId),
+}
+
+impl fmt::Display for Blocker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Workload(workload) => workload.fmt(f),
+            Self::Task(task) => write!(f, "task {task}"),
+        }
+    }
+}
+
+/// Returns a workload or a task that still uses a volume of a transfer on a connected agent.
 pub(crate) fn blocker(
     state: &State,
     cluster: &statemachine::State,
     transfer: &Transfer,
-) -> Option<String> {
+) -> Option<Blocker> {
     let service = instances(state, |it| transfer.includes(it))
         .find(|(_, it)| is_awaited((state, cluster), transfer, it.agent));
     service
         .map(|(it, _)| Workload::Service(it.id.clone()))
         .or_else(|| running_job(state, cluster, transfer))
-        .map(|it| it.to_string())
-        .or_else(|| Some(format!("task {}", running_task(state, cluster, transfer)?.key.task)))
+        .map(Blocker::Workload)
+        .or_else(|| Some(Blocker::Task(running_task(state, cluster, transfer)?.key.task.clone())))
         .filter(|_| !crate::planted("WriterNotAwaited"))
 }
 

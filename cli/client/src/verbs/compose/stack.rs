@@ -191,12 +191,24 @@ impl Stack {
         plan.map_err(|error| locate(error, services))
     }
 
+    /// Prints the warnings of a dry run, each with the line of its service.
+    pub(super) fn print_warnings(&self, plan: &Plan) {
+        for service in &plan.services {
+            let own = self.workloads.iter().find(|workload| workload.id == service.id);
+            for warning in &service.warnings {
+                let located = own.map(|own| own.place.report(warning).to_string());
+                let text = located.unwrap_or_else(|| format!("{}: {warning}", service.id));
+                say(&format!("warning: {text}"));
+            }
+        }
+    }
+
     /// Validates all workloads before anything that exists is changed.
     pub(super) async fn validate(&self, leader: &Leader) -> anyhow::Result<()> {
         let (services, jobs): (Vec<&Workload>, Vec<&Workload>) =
             self.workloads.iter().partition(|it| it.kind.is_service());
         let check = async {
-            print_warnings(&self.plan(leader, &services).await?);
+            self.print_warnings(&self.plan(leader, &services).await?);
             self.define_jobs(leader, &jobs, true).await
         };
         if self.carries_secrets {
@@ -302,15 +314,6 @@ pub(super) async fn delete_job_if_any(leader: &Leader, name: &str) -> anyhow::Re
     match delete_job(leader, name).await {
         Err(error) if ServiceError::is_not_found(&error) => Ok(()),
         result => result,
-    }
-}
-
-pub(super) fn print_warnings(plan: &Plan) {
-    for service in &plan.services {
-        service
-            .warnings
-            .iter()
-            .for_each(|warning| say(&format!("warning: {}: {warning}", service.id)));
     }
 }
 

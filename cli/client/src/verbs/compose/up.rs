@@ -14,7 +14,7 @@ use super::inspect::Logs;
 use super::leftovers::{warn_of_skipped_edits, warn_of_unused_data};
 use super::project::{Deployed, ProjectFlags};
 use super::recreate::RecreateFlags;
-use super::stack::{Stack, print_warnings};
+use super::stack::Stack;
 use super::submission::Submission;
 use super::waits::{await_removal, wait_until_healthy, warn_of_missing_instances};
 use super::{checkout, homes, releases};
@@ -214,7 +214,7 @@ impl Up {
         } else {
             stack.with_new_secrets(leader, submission.plan()).await?
         };
-        print_warnings(&plan.plan);
+        submission.stack.print_warnings(&plan.plan);
         accept(&plan)?;
         Ok(plan)
     }

@@ -173,7 +173,7 @@ impl Driver for Drain {
         }
         let Forecast { plan, moves, mut users } =
             forecast(self, state, view).map_err(Rejection::Conflict)?;
-        // Two drains could stop two members of one database, or move volumes to each other's host.
+        // Two drains could move volumes to each other's host.
         let moving = state.operations.running.values().find(|other| {
             matches!(&other.work, Work::Drain(drain)
                 if drain.agent != self.agent && drain.stage != DrainStage::Draining)
@@ -213,7 +213,7 @@ impl Driver for Drain {
             };
         };
         match self.stage {
-            // The next move must not stop another member of a database before this one is back.
+            // A service that does not start on its new host ends the drain, before more services move.
             DrainStage::Starting | DrainStage::Recovering => {
                 match self.recovering(context).next() {
                     None => self.proceed(context),

@@ -13,6 +13,7 @@ use crate::services::sidecars::{network_owner, owner_id, site_of_sidecars};
 use crate::services::stateful::{self, DataHold, Launches};
 use crate::services::survey::{Member, Standing, is_replaced_in_place};
 use crate::services::versions::{is_replacing, is_rescaled, replaces_outdated};
+use crate::volumes::latecomers::is_latecomer;
 use crate::volumes::rehearsal::is_withheld;
 use crate::volumes::site;
 
@@ -107,6 +108,9 @@ impl Planner<'_> {
         }
         if is_withheld(self.state, &version.spec.template, version.at) {
             return self.hold_for(Some(DataHold::Rehearsal));
+        }
+        if is_latecomer(self.state, &self.service.id, &version.spec.template) {
+            return self.hold_for(Some(DataHold::Transfer));
         }
         if let Some(until) = self.service.backoff.and_then(|it| it.pending(self.view.now)) {
             self.timer.reached(until);
