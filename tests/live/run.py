@@ -377,6 +377,7 @@ ON_REQUEST |= {"retirement": retirement.run}
 ON_REQUEST |= {"usage-benchmark": usage.run_benchmark}
 ON_REQUEST |= {"ingress-long": ingress.run_long, "h2spec": ingress_local.run_h2spec, "ingress-sites": ingress_sites.run}
 ON_REQUEST |= {"backups-cost": backups_cost.run, "backups-mounts": backups_mounts.run, "backups-saved": backups_saved.run}
+ON_REQUEST |= {"restore-revoked": backups_saved.run_revoked}
 ON_REQUEST |= {"backups-proof": backups_proof.run, "backups-faults": backups_faults.run, "backups-features": backups_features.run}
 ON_REQUEST |= {"operations-proof": operator_sequences.run_proof}
 ON_REQUEST |= {"backups-repository": backups_repository.run, "backups-owner": backups_repository.run_owner}

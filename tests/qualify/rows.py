@@ -99,6 +99,7 @@ def rows(seed: int) -> list[Row]:
         live("data", "backups-proof", "backups-faults", "backups-features", "backups-cost", "backups-mounts", "patroni"),
         live("repository", "backups-repository", "backups-owner", "backups-append-only", "backups-storage", "backups-files"),
         live("saved", "backups-saved"),
+        live("revoked", "restore-revoked"),
         live("failover", "volume-failover", "volume-failover-partitions", "volume-failover-spared", "lost-failover"),
         live("traffic", "network-long", "network-vxlan", "uninterrupted", "ingress-long", "ingress-sites", "grpc"),
         live("batch", "mpi", "snakemake", "shares-long"),

@@ -201,7 +201,7 @@ pub(super) async fn follow(
     late: &LateSnapshots,
 ) -> anyhow::Result<()> {
     say(
-        "only administrators are accepted until `mesolith backup confirm-restore`; its --dry-run lists the access in the backup",
+        "only this host's login is accepted until `mesolith backup confirm-restore`; its --dry-run lists the access in the backup",
     );
     let overview = read(leader, None).await?;
     let transfers = overview

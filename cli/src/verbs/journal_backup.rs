@@ -112,7 +112,9 @@ fn report(target: &FirstMaster, recovery: &Recovery, json: bool) -> anyhow::Resu
         say(
             "next, run `mesolith join` here; on each other master that is left, move master/ aside and run it too",
         );
-        say("then remove the lost masters with `mesolith node remove`");
+        say(
+            "then run `mesolith node login` here, and remove the lost masters with `mesolith node remove`",
+        );
     } else {
         say(&format!("next, start a master with --work-dir {}", target.work_dir.display()));
         say(

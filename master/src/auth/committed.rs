@@ -14,8 +14,8 @@ pub(crate) trait Committed: Debug + Send + Sync {
     fn platform(&self) -> Platform;
     /// Returns the cluster's time.
     fn time(&self) -> Time;
-    /// Returns whether a restore awaits its confirmation.
-    fn is_access_suspended(&self) -> bool;
+    /// Returns the time of the restore that awaits its confirmation, if any.
+    fn access_suspended_at(&self) -> Option<Time>;
 }
 
 /// The platform's committed state at one index.
@@ -42,9 +42,9 @@ impl Access {
         Some(self.committed.get()?.upgrade()?.platform())
     }
 
-    /// Returns whether the tokens and grants in the state count only for administrators.
-    pub(super) fn is_suspended(&self) -> bool {
-        self.committed.get().and_then(Weak::upgrade).is_some_and(|it| it.is_access_suspended())
+    /// Returns the time of an unconfirmed restore. No grant in the state counts then, nor a token from before that time.
+    pub(crate) fn suspended_at(&self) -> Option<Time> {
+        self.committed.get()?.upgrade()?.access_suspended_at()
     }
 
     /// Returns the cluster's time, once the journal is open.

@@ -101,11 +101,14 @@ impl Access {
             }
             (Some(name), Some(platform)) => {
                 let (namespaces, groups) = (&platform.namespaces, platform.people.groups_of(name));
+                // Administrators have an entry among the memberships too.
+                if self.suspended_at().is_some()
+                    && namespaces.memberships_of(name, groups).is_some()
+                {
+                    return Standing::Limited(Vec::new());
+                }
                 if namespaces.is_administrator(name, groups) {
                     return Standing::Administrator;
-                }
-                if self.is_suspended() && namespaces.memberships_of(name, groups).is_some() {
-                    return Standing::Limited(Vec::new());
                 }
                 let grant = namespaces.frameworks().get(&**name);
                 if let Some(acls) = grant.and_then(|grant| self.granted_acls.of(name, grant)) {

@@ -27,10 +27,19 @@ impl Access {
                 token.principal
             )));
         }
-        if self.is_suspended() && !is_administrator(&self.permissions(Some(&token.principal))) {
-            return Err(TokenError::Ended(
-                "the masters were restored, and accept only administrators; ask one to run `mesolith backup confirm-restore`".into(),
-            ));
+        if let Some(restored_at) = self.suspended_at()
+            && (token.created <= restored_at
+                || !is_administrator(&self.permissions(Some(&token.principal))))
+        {
+            let login = if self.is_managed {
+                "`sudo mesolith node login` on a master's host"
+            } else {
+                "a password of --credentials"
+            };
+            return Err(TokenError::Ended(format!(
+                "the masters were restored, and accept only administrators that use {login}; ask one to run \
+                 `mesolith backup confirm-restore`"
+            )));
         }
         Ok(token.principal.clone())
     }

@@ -36,6 +36,9 @@ pub enum RunError {
     /// The authentication configuration is invalid.
     #[error(transparent)]
     Access(#[from] AccessError),
+    /// A file in `--node-dir` is unreadable or invalid.
+    #[error(transparent)]
+    Node(#[from] pki::Error),
     /// A module cannot be loaded.
     #[error(transparent)]
     Module(#[from] modules::LoadError),

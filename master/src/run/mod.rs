@@ -141,7 +141,8 @@ async fn run_master(
         },
         Gate::new(&config.exposure(), config.hostname.as_deref()),
         config.max_request_memory,
-    );
+    )
+    .rejecting(node::removals(&config)?);
     let bound = SocketAddr::new(config.ip(), config.port);
     tracing::info!(address = %config.address(), %bound, "master listening");
     let served = tokio::spawn(serve(

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use pki::NodeDir;
 use pki::renewal::Renewal;
+use platform_state::nodes::Removals;
 use protocol::rpc::ConnectOptions;
 use protocol_server::security::{Security, Sources};
 use tokio::sync::watch;
@@ -34,6 +35,11 @@ pub(super) fn access(config: &Flags, access: Access) -> Access {
         Some(_) => access.with_certificates(config.accept_unmanaged_agents),
         None => access,
     }
+}
+
+/// Reads the removed nodes from `--node-dir`, if it is set.
+pub(super) fn removals(config: &Flags) -> Result<Removals, pki::Error> {
+    config.node_dir.as_ref().map_or_else(|| Ok(Removals::new()), |dir| NodeDir::new(dir).removals())
 }
 
 /// Starts the tasks of a node, if `--node-dir` is set. Dropping the handle stops them.

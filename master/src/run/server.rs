@@ -16,6 +16,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use libprocess::{Dialer, Origin, Protocol, Replay};
 use pki::Presented;
+use platform_state::nodes::Removals;
 use protocol::quorum::quorum_server::QuorumServer;
 use protocol::rpc;
 use protocol::tls::{Accepted, Tls};
@@ -74,6 +75,8 @@ pub(crate) struct Services {
     pub(crate) relocations: crate::quorum::relocation::Relocations,
     pub(crate) audit: crate::quorum::audit::AuditReceiver,
     tls: Option<Tls>,
+    /// The removed nodes in `--node-dir` at startup. A restored state lacks them until its leader has recorded them again.
+    removals: Arc<Removals>,
     /// Set once this master has joined the quorum.
     master: Arc<OnceLock<Open>>,
 }
@@ -103,8 +106,14 @@ impl Services {
             gate,
             budget: Budget::new("--max-request-memory", max_request_memory as usize),
             tls,
+            removals: Arc::default(),
             master: Arc::default(),
         }
+    }
+
+    /// Rejects the keys of these nodes, whatever the state says.
+    pub(crate) fn rejecting(self, removals: Removals) -> Self {
+        Self { removals: Arc::new(removals), ..self }
     }
 
     /// Starts serving clients and agents.
@@ -139,7 +148,8 @@ impl Services {
         let peer = presented.and_then(|presented| {
             request.extensions_mut().insert(presented.clone());
             let state = self.master.get().map(|open| nodes::state(&open.master));
-            presented.identify(&state.unwrap_or_default(), pki::now())
+            let peer = presented.identify(&state.unwrap_or_default(), pki::now());
+            peer.filter(|_| !self.removals.contains_key(&presented.leaf.key))
         });
         auth::peer::mark(request.headers_mut(), peer);
     }

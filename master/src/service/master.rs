@@ -80,8 +80,8 @@ impl Committed for Master {
         Platform(self.committed.machines())
     }
 
-    fn is_access_suspended(&self) -> bool {
-        self.committed.machines().scheduler.is_access_suspended()
+    fn access_suspended_at(&self) -> Option<Time> {
+        self.committed.machines().scheduler.access_suspended_at()
     }
 
     fn time(&self) -> Time {

@@ -30,6 +30,7 @@ const EXECUTOR_KEY: &str = "executors.key";
 /// Only on masters.
 const AUTHORITY: &str = "authority.json";
 const ADMINISTRATOR: &str = "admin.pem";
+const REMOVALS: &str = "removed.json";
 
 /// How `init` or `join` has set up a host. It is written last, so a directory that has it is complete.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -172,6 +173,16 @@ impl NodeDir {
     /// Reads the CA, which only masters have.
     pub fn authority(&self) -> Result<Option<Authority>, Error> {
         self.read_json(AUTHORITY)
+    }
+
+    /// Reads the keys of the removed nodes, which masters store here because a restore of the journal would lose them.
+    pub fn removals<T: DeserializeOwned + Default>(&self) -> Result<T, Error> {
+        Ok(self.read_json(REMOVALS)?.unwrap_or_default())
+    }
+
+    /// Stores the keys of the removed nodes.
+    pub fn set_removals(&self, removals: &impl Serialize) -> Result<(), Error> {
+        self.write_json(REMOVALS, removals)
     }
 
     /// Stores what the leader has sent. The CAs come first, because peers may already use the newest.

@@ -204,7 +204,7 @@ impl Adapter<ClusterAuthority> for Platform {
         let generation = lock(&self.0).generation;
         let is_outdated =
             state.platform.nodes.authority().is_some_and(|stored| stored.generation > generation);
-        Some(Directory { generation, is_outdated })
+        Some(Directory { generation, is_outdated, ..Directory::default() })
     }
 
     fn perform(&self, _: u64, _: Seal) -> BoxFuture<'static, Result<Installation, String>> {

@@ -1,9 +1,10 @@
-//! Records the CA of a managed cluster in the journal, and completes its rotations.
+//! Records the CA of a managed cluster in the journal, completes its rotations, and repeats the removals that a restore lost.
 
 use std::sync::Arc;
 
-use platform_state::nodes::{Authority, Command, Node, RETIREMENT_TIMEOUT_MS};
+use platform_state::nodes::{Authority, Command, Node, RETIREMENT_TIMEOUT_MS, Removals};
 use scheduler_core::services;
+use statemachine::cluster::FeatureLevel;
 
 use crate::{Controller, Status};
 
@@ -23,12 +24,14 @@ pub struct ClusterAuthority {
 }
 
 /// What the leader has in its `--node-dir`.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Directory {
     /// The generation of its CA, or 0 without one.
     pub generation: u64,
     /// Whether it has yet to receive the committed CA.
     pub is_outdated: bool,
+    /// The removed nodes.
+    pub removals: Removals,
 }
 
 /// Seals the CA of the leader's directory.
@@ -54,13 +57,18 @@ impl Controller for ClusterAuthority {
 
     fn step(&mut self, round: &mut Round<'_>, directory: &Option<Directory>) -> Option<String> {
         let state = &round.state.platform.nodes;
-        let Some(directory) = directory.filter(|directory| !directory.is_outdated) else {
+        let Some(directory) = directory.as_ref().filter(|directory| !directory.is_outdated) else {
             round.wake_in(RETRY_MS);
             return None;
         };
         // The cluster is new, or was restored from before a rotation.
         if directory.generation > state.authority().map_or(0, |stored| stored.generation) {
             return self.install(round);
+        }
+        let keys = state.lost_removals(&directory.removals, round.view.now);
+        let level = round.view.cluster.cluster.feature_level;
+        if !keys.is_empty() && state.is_managed() && level >= FeatureLevel::SAFE_DEFAULTS {
+            round.commit(Command::RecoverRemovals { keys });
         }
         let installed_at = state.installed_at().filter(|_| state.is_rotating())?;
         if state.can_retire(round.view.now)
@@ -136,7 +144,7 @@ mod tests {
     #[test]
     fn a_newer_local_authority_is_recorded_with_its_node_despite_a_failure() {
         let mut rig = Rig::<ClusterAuthority>::new(Harness::new(&[]));
-        let directory = Some(Directory { generation: 1, is_outdated: false });
+        let directory = Some(Directory { generation: 1, ..Directory::default() });
         rig.settle(&directory);
         rig.complete(|_| true, Err("no majority".into()));
         rig.settle(&directory);
@@ -154,13 +162,42 @@ mod tests {
     }
 
     #[test]
+    fn a_node_that_was_removed_after_the_backup_does_not_return() {
+        let agent = |key: &str, ip| Node {
+            role: Role::Agent,
+            key: key.into(),
+            ip: [192, 0, 2, ip].into(),
+            ..node(1)
+        };
+        let record = |name: &str, node| Command::RecordCertificate { name: name.into(), node };
+        let [mut original, mut restored] = [(); 2].map(|()| {
+            let mut rig = Rig::<ClusterAuthority>::new(Harness::new(&[]));
+            rig.request(Command::InstallAuthority { authority: authority(1) });
+            rig.request(record("kept", agent("k", 2)));
+            rig.request(record("early", agent("e", 3)));
+            rig
+        });
+        original.request(record("late", agent("l", 4)));
+        for name in ["early", "late"] {
+            original.request(Command::RemoveNode { name: name.into(), next: None });
+        }
+        let expired = Removals::from([("k".into(), Time(0))]);
+        let now = original.harness.host.world.now.after_ms(1);
+        let removals = original.harness.state().platform.nodes.removals_with(&expired, now);
+        restored.settle(&Some(Directory { generation: 1, is_outdated: false, removals }));
+        let nodes = &restored.harness.state().platform.nodes;
+        assert_eq!(nodes.nodes().map(|(name, _)| &**name).collect::<Vec<_>>(), ["kept"]);
+        assert_eq!(["k", "e", "l"].map(|key| nodes.is_removed(key)), [false, true, true]);
+    }
+
+    #[test]
     fn a_rotation_ends_after_all_renewals_or_its_timeout_but_not_before_the_leader_has_switched() {
         for renews in [true, false] {
             let mut rig = Rig::<ClusterAuthority>::new(Harness::new(&[]));
             rig.request(Command::InstallAuthority { authority: authority(1) });
             rig.request(Command::RecordCertificate { name: "a".into(), node: node(1) });
             rig.request(Command::InstallAuthority { authority: authority(2) });
-            let switched = Some(Directory { generation: 2, is_outdated: false });
+            let switched = Some(Directory { generation: 2, ..Directory::default() });
             rig.settle(&switched);
             assert!(rig.wake_in_ms.is_some());
             if renews {
@@ -168,7 +205,11 @@ mod tests {
             } else {
                 rig.pass_ms(RETIREMENT_TIMEOUT_MS);
             }
-            rig.settle(&Some(Directory { generation: 1, is_outdated: true }));
+            rig.settle(&Some(Directory {
+                generation: 1,
+                is_outdated: true,
+                ..Directory::default()
+            }));
             assert!(rig.harness.state().platform.nodes.is_rotating());
             rig.settle(&switched);
             assert!(!rig.harness.state().platform.nodes.is_rotating());

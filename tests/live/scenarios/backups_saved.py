@@ -2,6 +2,7 @@
 
 import json
 import shutil
+import signal
 import socket
 import subprocess
 import tempfile
@@ -13,7 +14,7 @@ from managed import GATEWAY, Host, Hosts
 
 from .backups import RESOURCES, Shop
 from .backups_repository import on, overview, start
-from .node_changes import problems
+from .node_changes import back_up, problems, restore
 
 SUSPENDED = "accept only administrators"
 
@@ -28,6 +29,40 @@ def run(mesolith: str, _: Random) -> None:
         check_rehearsal(shop, spare, Path(elsewhere))
         check_local_backup(shop, production)
         check_plain_copy(shop, production)
+
+
+def run_revoked(mesolith: str, _: Random) -> None:
+    """An administrator, a login and a node that were removed after the backup stay locked out."""
+    require(nft="nftables")
+    with Hosts(mesolith, 2) as hosts:
+        master, removed = hosts.all
+        hosts.masters = lambda: [master]
+        removed.join(master.init(RESOURCES)[0], RESOURCES)
+        hosts.cli("admin", "add", "eve")
+        addresses = {"MESOLITH_MASTER": master.address, "MESOLITH_CA": (master.work_dir / "node/ca.pem").read_text()}
+
+        def create_token(*flags: str) -> dict[str, str]:
+            return hosts.environment | addresses | {"MESOLITH_TOKEN": hosts.cli("token", "create", *flags).strip()}
+
+        def error_of(login: dict[str, str]) -> str:
+            result = hosts.cli("node", "list", check=False, env=login)
+            return result.stderr if result.returncode else ""
+
+        logins = [create_token("eve"), create_token()]
+        assert [error_of(it) for it in logins] == ["", ""]
+        back_up(master)
+        removed.stop(signal.SIGKILL)
+        hosts.cli("node", "remove", removed.name, "--force")
+        wait("the stored removal", (master.work_dir / "node/removed.json").exists)
+        restore(master)
+        assert all(SUSPENDED in error_of(it) for it in [*logins, create_token("eve")])
+        assert error_of(create_token()) == ""
+        wait("the repeated removal", lambda: list(hosts.nodes()) == [master.name])
+        hosts.cli("admin", "remove", "eve")
+        hosts.cli("backup", "confirm-restore")
+        assert [bool(error_of(it)) for it in logins] == [True, False]
+        status, text = hosts.request("POST", "/enroll/renew", {}, certificate=removed.certificate)
+        assert status == 403 and "it was removed" in text, text
 
 
 def check_disks(shop: Shop, elsewhere: Path) -> None:

@@ -46,6 +46,10 @@ pub(super) fn admit(master: &Master, realm: Realm, parts: &Parts) -> Result<(), 
         "a node may use only the routes of nodes".to_owned()
     } else if is_page(parts.uri.path()) {
         return Ok(());
+    } else if master.access.suspended_at().is_some() {
+        "the masters were restored, which suspends all members and added administrators until \
+         `mesolith backup confirm-restore`"
+            .to_owned()
     } else if permissions.namespaces().next().is_none() {
         format!(
             "it is a member of no namespace; ask an administrator to run \

@@ -1,4 +1,4 @@
-//! Keeps the CA in the journal and its copy in this master's `--node-dir` in step.
+//! Keeps the CA and the removed nodes in the journal in step with their copies in this master's `--node-dir`.
 
 use std::io;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use controllers::Adapter;
 use controllers::authority::{ClusterAuthority, Directory, Installation, Seal};
 use futures::future::BoxFuture;
 use pki::{Authority, Leaf, NodeDir};
-use platform_state::nodes::{self, KEY_CONTEXT, State};
+use platform_state::nodes::{self, KEY_CONTEXT, Removals, State};
 use scheduler_core::View;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -88,7 +88,8 @@ impl Adapter<ClusterAuthority> for AuthorityAdapter {
         let dir = directory(&self.0).ok()?;
         let local = dir.authority().ok()?;
         let is_outdated = is_outdated(&dir, local.as_ref(), &state.platform.nodes).ok()?;
-        Some(Directory { generation: local.map_or(0, |local| local.generation), is_outdated })
+        let generation = local.map_or(0, |local| local.generation);
+        Some(Directory { generation, is_outdated, removals: dir.removals().ok()? })
     }
 
     fn perform(&self, term: u64, _: Seal) -> BoxFuture<'static, Result<Installation, String>> {
@@ -146,7 +147,26 @@ async fn follow(
     if is_outdated(dir, local.as_ref(), &state)? {
         *local = Some(adopt(master, dir, &state).await?);
     }
-    Ok(())
+    store_removals(master, dir, &state).await
+}
+
+/// Adds the committed removals to those in the directory. A master that was removed can still be restored on its own host.
+async fn store_removals(
+    master: &Master,
+    dir: &NodeDir,
+    state: &State,
+) -> Result<(), OperatorError> {
+    let stored: Removals = dir.removals().map_err(unavailable)?;
+    let mut all = state.removals_with(&stored, master.now());
+    if !all.is_empty() {
+        all.remove(&own_leaf(dir)?.key);
+    }
+    if all == stored {
+        return Ok(());
+    }
+    let dir = dir.clone();
+    let written = tokio::task::spawn_blocking(move || dir.set_removals(&all)).await;
+    written.map_err(unavailable)?.map_err(unavailable)
 }
 
 /// Returns whether a directory with the CA `local` has yet to receive the committed CA.

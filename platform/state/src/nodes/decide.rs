@@ -6,8 +6,8 @@ use std::sync::Arc;
 use statemachine::Time;
 
 use super::{
-    ALT_NAMES_MAX, Authority, Event, JoinToken, NODES_MAX, Node, RETIRING_MAX, Role, State,
-    TOKEN_TTL_MAX_MS, TOKENS_MAX,
+    ALT_NAMES_MAX, Authority, Event, JoinToken, NODES_MAX, Node, RETIRING_MAX, Removals, Role,
+    State, TOKEN_TTL_MAX_MS, TOKENS_MAX,
 };
 use crate::Rejection;
 
@@ -36,6 +36,8 @@ named! {
         ChangeNode { name: Arc<str>, node: Node, swaps: bool, next: Option<Authority> },
         /// Removes all nodes except the one with this key, after the cluster was restored on other hosts.
         RemoveOtherNodes { key: Arc<str> },
+        /// Repeats the removals that a master has stored outside the journal, if the state lacks them.
+        RecoverRemovals { keys: Removals },
         /// Removes a node. A master knows the CA's key, so its removal requires the `next` CA.
         RemoveNode { name: Arc<str>, next: Option<Authority> },
     }
@@ -90,6 +92,10 @@ pub(crate) fn decide(
         Command::RemoveOtherNodes { key } => {
             let others = state.nodes().filter(|(_, it)| it.key != *key);
             return Ok(others.map(|(name, _)| Event::NodeRemoved { name: name.clone() }).collect());
+        }
+        Command::RecoverRemovals { keys } => {
+            let keys = state.lost_removals(keys, now);
+            (!keys.is_empty()).then_some(Event::RemovalsRecovered { keys })
         }
         Command::RemoveNode { name, next } => return remove(state, name, next.as_ref()),
     };

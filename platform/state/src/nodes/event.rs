@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use statemachine::Time;
 
-use super::{Authority, JoinToken, Node, State, TOKENS_MAX};
+use super::{Authority, JoinToken, Node, Removals, State, TOKENS_MAX};
 use crate::Facts;
 
 named! {
@@ -28,6 +28,8 @@ named! {
         NodeRenewed { name: Arc<str>, generation: u64, expires: Time },
         /// A node was removed, and its key is rejected.
         NodeRemoved { name: Arc<str> },
+        /// The nodes with these keys were removed in the history that a restore has lost. It needs feature level 8.
+        RemovalsRecovered { keys: Removals },
     }
 }
 
@@ -66,6 +68,11 @@ impl State {
                 }
             }
             Event::NodeRemoved { name } => self.remove(at, name),
+            Event::RemovalsRecovered { keys } => {
+                let nodes = std::mem::take(&mut self.nodes).into_iter();
+                self.nodes = nodes.filter(|(_, it)| !keys.contains_key(&it.key)).collect();
+                self.removed.extend(keys.clone());
+            }
         }
     }
 
@@ -114,6 +121,7 @@ impl Event {
                 ("expires", expires.to_string()),
             ],
             Self::NodeRemoved { name } => vec![("node", name.to_string())],
+            Self::RemovalsRecovered { keys } => vec![("count", keys.len().to_string())],
         }
     }
 }

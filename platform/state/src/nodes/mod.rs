@@ -5,6 +5,7 @@ mod event;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -32,6 +33,9 @@ pub const TOKEN_TTL_MAX_MS: u64 = 366 * 86_400_000;
 pub const NODES_MAX: usize = 100_000;
 /// The number of further names in a node's certificate.
 pub const ALT_NAMES_MAX: usize = 16;
+
+/// The keys of removed nodes, each with the time at which its last certificate has expired.
+pub type Removals = BTreeMap<Arc<str>, Time>;
 
 /// The certificate authority, join tokens and the hosts that have joined.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -188,5 +192,17 @@ impl State {
     /// Returns whether this key belongs to a node that was removed.
     pub fn is_removed(&self, key: &str) -> bool {
         self.removed.contains_key(key)
+    }
+
+    /// Adds the removals in the state to a master's own list, and prunes that.
+    pub fn removals_with(&self, own: &Removals, now: Time) -> Removals {
+        let all = own.iter().chain(&self.removed).filter(|(_, until)| **until >= now);
+        all.map(|(key, until)| (key.clone(), *until)).collect()
+    }
+
+    /// Selects the removals that still matter, and that a restore has lost.
+    pub fn lost_removals(&self, known: &Removals, now: Time) -> Removals {
+        let lost = known.iter().filter(|(key, until)| **until >= now && !self.is_removed(key));
+        lost.map(|(key, until)| (key.clone(), *until)).collect()
     }
 }

@@ -66,7 +66,7 @@ named! {
         RevokeTokens { ids: Vec<TokenId> },
         /// Configures or removes single sign-on. The sessions end unless the new settings admit them too.
         ConfigureSso { sso: Option<Arc<Sso>> },
-        /// Accepts only administrators until the restore of the cluster is confirmed.
+        /// Suspends the tokens and permissions in the state until the restore of the cluster is confirmed.
         SuspendAccess {},
     }
 }

@@ -58,7 +58,7 @@ named! {
         SubjectBound { binding: Arc<Binding> },
         /// A principal, or with `None` every principal, is free for another account.
         SubjectForgotten { principal: Option<Principal> },
-        /// The restored cluster accepts only administrators. It needs feature level 8.
+        /// The restored cluster accepts no token or permission of its backup. It needs feature level 8.
         AccessSuspended {},
         /// An administrator has confirmed the restore.
         AccessResumed {},

@@ -27,10 +27,10 @@ pub(super) fn check(state: &State, view: View<'_>, findings: &mut Findings) {
     }
     if state.is_access_suspended() {
         let cause = if state.is_restore_unconfirmed {
-            "only administrators are accepted, and new volumes wait for agents that the backup may lack; once all are back, run \
+            "the access in the backup is suspended, and new volumes wait for agents that the backup may lack; once all are back, run \
              `mesolith backup confirm-restore`"
         } else {
-            "only administrators are accepted; run `mesolith backup confirm-restore`"
+            "the access in the backup is suspended; run `mesolith backup confirm-restore`"
         };
         findings.add(Code::RESTORE_UNCONFIRMED.of("cluster", cause));
     }

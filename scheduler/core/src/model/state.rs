@@ -197,7 +197,12 @@ impl State {
             && self.restored_at.is_none()
     }
 
-    /// Returns whether only administrators have access, because a restore may have brought back what was revoked.
+    /// Returns the time up to which all tokens are suspended, while the access is.
+    pub fn access_suspended_at(&self) -> Option<Time> {
+        self.is_access_suspended().then(|| self.restored_at.unwrap_or(Time(u64::MAX)))
+    }
+
+    /// Returns whether the permissions in the state are suspended, because a restore may have brought back revoked ones.
     pub fn is_access_suspended(&self) -> bool {
         self.is_restore_unconfirmed || self.platform.people.is_suspended
     }

@@ -11,7 +11,8 @@ use crate::verbs::Masters;
 /// Accept all users again, and allow new volumes, after a restore of the masters or the cluster. Start all hosts first
 ///
 /// Restored masters cannot know what was revoked after their backup, nor the hosts that joined since. Until this command,
-/// they accept only administrators, and create no empty volume. Afterwards, an instance whose data is on such a host
+/// they accept no token or permission from the backup, and create no empty volume. In a managed cluster, run it after
+/// `sudo mesolith node login` on a master's host. Afterwards, an instance whose data is on such a host
 /// starts empty if that host is still absent.
 #[derive(Debug, Args)]
 pub(in crate::verbs) struct Confirm {
