@@ -214,6 +214,9 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
         Event::VolumeCopyAccepted { instance, volume, .. } => {
             it.text("instance", instance).text("volume", volume)
         }
+        Event::TombstoneRecorded { instance, home, .. } => {
+            it.text("instance", instance).text("hostname", home)
+        }
         Event::LaunchCountKept { launches } => it.number("launches", *launches),
         Event::OwnerAssigned { owner, .. } => it.text("owner", owner),
         Event::RestoreDetected { at } => it.text("restored_at", moment::text(*at)),

@@ -17,7 +17,6 @@ use scheduler_core::volumes::Listed;
 use scheduler_core::volumes::transfers::plan_restore;
 use statemachine::{AgentId, Time};
 
-use crate::volumes::hosts::ids;
 use crate::volumes::site::Site;
 use crate::volumes::workloads::GROUP;
 
@@ -123,9 +122,7 @@ impl Request {
             Self::Removal(project, selection) => {
                 let (removal, _) =
                     select((state, view), &path(project), selection, &Administrator).ok()?;
-                // The destruction of a volume does not reach a former copy on a host that is out of contact.
-                (removal.deletions.volumes.is_empty() || !has_former_copy(site))
-                    .then(|| Work::Removal(Box::new(removal)))
+                Some(Work::Removal(Box::new(removal)))
             }
             Self::Restore(target) => restore(target, restores(site, target)),
             Self::RestoreLost(project) => {
@@ -147,15 +144,6 @@ impl Request {
             Self::Backup(target) => Some(Work::Backup(Backup::new(target.as_str().into()))),
         }
     }
-}
-
-fn has_former_copy(site: &Site) -> bool {
-    let agents = || site.harness.cluster().agents.values();
-    let all = ids(agents().flat_map(|it| it.total.iter()));
-    let absent = agents().filter(|it| !it.connection.is_connected());
-    ids(absent.flat_map(|it| it.total.iter()))
-        .iter()
-        .any(|id| all.iter().filter(|it| *it == id).count() > 1)
 }
 
 /// Plans the restores of the volumes that exist under a path.

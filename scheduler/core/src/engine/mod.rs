@@ -431,8 +431,14 @@ impl Step<'_> {
         let launch_count = crate::volumes::kept_launch_count(&self.scheduler.state, event);
         let homes = services::home_records(&self.scheduler.state, self.host.view(), event);
         let (advanced, accepted) = (self.advanced_by(event), self.accepted_by(event));
+        let cluster = self.host.view().cluster;
+        let tombstone =
+            crate::volumes::tombstones::following(&self.scheduler.state, cluster, event);
         apply(&mut self.scheduler.state, now, event);
         self.host.record(event);
+        if let Some(tombstone) = tombstone {
+            self.record(&tombstone);
+        }
         for consequence in notice.iter().chain(&launch_count).chain(&homes).chain(&accepted) {
             self.record(consequence);
         }

@@ -13,6 +13,7 @@ use crate::event::Event;
 use crate::model::{Needs, Release, Uuid, VolumeRecord};
 use crate::placement::{Allocation, reserved_by};
 use crate::volumes::group::writers;
+use crate::volumes::tombstones::is_former;
 use crate::volumes::{Holding, volume_id};
 
 impl Step<'_> {
@@ -51,19 +52,7 @@ impl Step<'_> {
             }
             if retained.is_discarded && writers(&self.scheduler.state, retained).is_empty() {
                 self.try_release(*id, &release, agents);
-                if !self.scheduler.state.retained.contains_key(id) {
-                    self.release_former_copies(&release.labels);
-                }
             }
-        }
-    }
-
-    /// Destroys what a move or a restore has left of destroyed volumes. It would otherwise be found as their data.
-    fn release_former_copies(&mut self, labels: &Bytes) {
-        let agents = self.host.view().cluster.agents.values();
-        let holders = agents.filter(|agent| Holding::on(agent, labels).is_some());
-        for agent in holders.map(|agent| agent.id).collect::<Vec<_>>() {
-            self.release(&Release { agent, labels: labels.clone() });
         }
     }
 
@@ -108,11 +97,13 @@ impl Step<'_> {
     }
 
     fn try_release(&mut self, instance: Uuid, release: &Release, agents: &BTreeSet<AgentId>) {
-        let cluster = self.host.view().cluster;
+        let (state, cluster) = (&self.scheduler.state, self.host.view().cluster);
+        let tombstone = state.tombstones.get(&instance);
         let has_it = |id: &&AgentId| {
             cluster.agents.get(*id).is_some_and(|agent| {
                 agent.is_reachable()
                     && agent.total.iter().any(|it| reserved_by(it, &release.labels))
+                    && !tombstone.is_some_and(|it| is_former(state, cluster, agent, it))
             })
         };
         // An agent can return under a new id, with its volumes.

@@ -10,6 +10,7 @@ use super::Step;
 use crate::event::Event;
 use crate::jobs::early_runs;
 use crate::model::{JobTask, VolumeRecord, Workload};
+use crate::volumes::tombstones;
 use crate::volumes::{
     destroyed_namesake, former_frameworks, found_on, instance_of_task, locate_at, lost_history_end,
     resembles,
@@ -140,6 +141,13 @@ impl Step<'_> {
                 }
                 (None, None) if state.releases.contains_key(&id) => continue,
                 (None, None) => {
+                    let tombstone = state.tombstones.get(&id);
+                    if tombstone.is_some_and(|it| tombstones::is_former(state, cluster, agent, it))
+                    {
+                        continue;
+                    }
+                    // The copies on all other hosts stay outdated.
+                    let home = tombstone.map(|_| agent.description.hostname.clone());
                     if let Some(instance) = destroyed_namesake(state, cluster, &found) {
                         self.record(&Event::ReservationReleased { instance });
                     }
@@ -147,6 +155,7 @@ impl Step<'_> {
                     let own = self.framework().and_then(|it| it.description.principal.clone());
                     VolumeRecord {
                         principal: found.principal.filter(|it| Some(it) != own.as_ref()),
+                        home,
                         ..found
                     }
                 }

@@ -7,7 +7,7 @@ use statemachine::Time;
 use super::lifecycle::start_rollout;
 use super::services::record_health;
 use super::{Event, replicas};
-use crate::model::{EVICTIONS_MAX, Eviction, Phase, Release, State};
+use crate::model::{EVICTIONS_MAX, Eviction, Phase, Release, State, TOMBSTONES_MAX, Tombstone};
 
 /// Applies one event that was decided at `at`. Leaders, followers, restarts and replay all use this function.
 pub fn apply(state: &mut State, at: Time, event: &Event) {
@@ -186,6 +186,14 @@ impl State {
                 self.retained.remove(instance);
                 self.generations.remove(instance);
             }
+            Event::TombstoneRecorded { instance, labels, home } => {
+                let tombstone = Tombstone { labels: labels.clone(), home: home.clone(), at };
+                self.tombstones.insert(*instance, tombstone);
+                if self.tombstones.len() > TOMBSTONES_MAX {
+                    let oldest = *self.tombstones.iter().min_by_key(|(_, it)| it.at)?.0;
+                    self.tombstones.remove(&oldest);
+                }
+            }
             Event::LaunchCountKept { launches } => self.kept_launch_count = Some(*launches),
             Event::InstanceIndexed { service, instance, index } => {
                 self.instance_mut(service, *instance)?.index = Some(*index);
@@ -195,6 +203,9 @@ impl State {
             }
             Event::VolumesRetained { retained } => {
                 self.retained.insert(retained.id, retained.clone());
+                if !retained.is_discarded {
+                    self.tombstones.remove(&retained.id);
+                }
             }
             Event::VolumeCopyReported { instance, volume, agent, generation } => {
                 let volumes = self.generations.entry(*instance).or_default();

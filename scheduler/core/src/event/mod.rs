@@ -183,6 +183,8 @@ events! {
     ReplicaReleased { service: Path, agent: AgentId, replica: Uuid },
     /// The reservation of a removed instance no longer exists.
     ReservationReleased { instance: Uuid },
+    /// Volumes that were moved or restored to the host `home` are to be destroyed, so no former copy may take their place.
+    TombstoneRecorded { instance: Uuid, labels: bytes::Bytes, home: Arc<str> },
     /// A stateful instance that is being forgotten was launched more often than any forgotten before.
     LaunchCountKept { launches: u32 },
     /// An instance was rebuilt from what an agent has: its volumes, its tasks or both.

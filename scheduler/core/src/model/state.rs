@@ -23,6 +23,7 @@ use super::receipt::Receipts;
 use super::service::{Instance, Service, StopCause};
 use super::spec::Spec;
 use super::takeover::Takeover;
+use super::tombstone::Tombstone;
 use super::volume_record::VolumeRecord;
 
 /// The number of ended deployments whose outcome is retained.
@@ -77,6 +78,9 @@ pub struct State {
     /// The generations of the volumes that have a record, by their reservation and then by their persistence id.
     #[serde(skip_serializing_if = "OrdMap::is_empty")]
     pub generations: OrdMap<Uuid, BTreeMap<Arc<str>, Generations>>,
+    /// The destroyed volumes of which a host may still have a former copy, by their reservation.
+    #[serde(skip_serializing_if = "OrdMap::is_empty")]
+    pub tombstones: OrdMap<Uuid, Tombstone>,
     /// The most launches of a stateful instance that has no record any more. A backup can bring its id back.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kept_launch_count: Option<u32>,

@@ -52,6 +52,7 @@ mod supervision;
 mod takeover;
 mod task_ids;
 mod task_slots;
+mod tombstones;
 mod transfers;
 mod unprotected;
 

@@ -97,37 +97,6 @@ pub(super) fn serving_on(harness: &mut Harness) -> Vec<AgentId> {
 }
 
 #[test]
-fn the_destruction_of_a_volume_includes_the_copy_that_its_move_has_left() {
-    for spec in both_kinds() {
-        let (mut harness, deleted) = (running(spec), vec![crate::testing::path("a/db")]);
-        let all = [unit(&harness)];
-        let transfer =
-            plan_move(harness.state(), harness.host.view(), &all, &all[0]).expect("a plan");
-        let (target, number) =
-            (transfer.phase.target().expect("a target"), start(&mut harness, transfer));
-        for phase in [Phase::Stopping, Phase::Installing, Phase::Done] {
-            request(&mut harness, Command::AdvanceTransfer { number, phase: phase(target) })
-                .expect("the next phase");
-            serving_on(&mut harness);
-        }
-        let change = services::Change {
-            deleted,
-            keeps_volumes: true,
-            force: true,
-            ..services::Change::default()
-        };
-        harness.request(&services::Command::Change(change)).expect("removed");
-        serving_on(&mut harness);
-        let wiped =
-            harness.state().retained.values().map(|it| (it.service.clone(), it.id)).collect();
-        harness.request(&services::Command::Wipe(wiped)).expect("destroyed");
-        serving_on(&mut harness);
-        let mut resources = harness.cluster().agents.values().flat_map(|it| it.total.iter());
-        assert!(resources.all(|it| it.volume_id().is_none()));
-    }
-}
-
-#[test]
 fn a_move_leaves_one_owner_wherever_it_is_cancelled() {
     for (spec, completed) in
         both_kinds().into_iter().flat_map(|spec| (0..=3).map(move |it| (spec.clone(), it)))

@@ -73,6 +73,7 @@ impl Outcome {
     fn retire_former_copies(&mut self, (state, view): (&State, View<'_>), agents: &mut dyn Agents) {
         for ((agent, labels), volumes) in former_copies(state, view.cluster) {
             let may_be_newer = may_be_newer(state, agent, &labels)
+                || super::tombstones::had_no_home(state, &labels)
                 || super::failover::has_diverged(state, view.cluster, agent, &labels);
             if crate::planted("FormerCopyDeleted")
                 || agents.retire(agent, &volumes, may_be_newer) == Progress::Done

@@ -23,6 +23,7 @@ mod resize;
 pub mod restorable;
 pub(crate) mod restore;
 pub(crate) mod targets;
+pub(crate) mod tombstones;
 pub mod transfers;
 pub mod trials;
 pub mod units;

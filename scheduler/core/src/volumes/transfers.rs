@@ -16,6 +16,7 @@ use super::group::writers;
 use super::holding::{locate_at, lost_history_end};
 use super::matching::{Pairs, is_present, newest};
 use super::targets::{choose_target, silent_agents};
+use super::tombstones;
 use super::units::{Part, Purpose, Unit, owners};
 use super::users::reservations;
 use crate::host::View;
@@ -248,7 +249,7 @@ pub(crate) fn has_backup(state: &State, labels: &[u8]) -> bool {
     saved.any(|it| it.labels() == labels)
 }
 
-/// Lists the outdated copies on connected agents, by agent and reservation. Each has a newer one on another agent.
+/// Lists the outdated copies on connected agents, by agent and reservation. Each has a newer one on another agent, or had.
 pub(crate) fn former_copies(
     state: &State,
     cluster: &statemachine::State,
@@ -267,18 +268,23 @@ pub(crate) fn former_copies(
             || holder.connection.is_connected() && lost_history_end(cluster, agent).is_some();
         holder.id != agent.id && (has_home || is_left_over())
     };
+    let destroyed: BTreeMap<_, _> = state.tombstones.values().map(|it| (&it.labels, it)).collect();
+    let is_former = |agent: &Agent, labels: &Bytes| match holders.get(labels) {
+        Some(holder) => is_outdated(agent, holder),
+        None => {
+            destroyed.get(labels).is_some_and(|it| tombstones::is_former(state, cluster, agent, it))
+        }
+    };
     let mut copies: BTreeMap<_, Vec<Resource>> = BTreeMap::new();
     for agent in cluster
         .agents
         .values()
-        .take_while(|_| !holders.is_empty())
+        .take_while(|_| !holders.is_empty() || !destroyed.is_empty())
         .filter(|it| it.connection.is_connected())
     {
         for volume in agent.total.iter().filter(|it| it.volume_id().is_some()) {
             let labels = volume.dynamic_reservation().map(|it| &it.labels);
-            if let Some(labels) =
-                labels.filter(|it| holders.get(it).is_some_and(|holder| is_outdated(agent, holder)))
-            {
+            if let Some(labels) = labels.filter(|it| is_former(agent, it)) {
                 copies.entry((agent.id, labels.clone())).or_default().push(volume.clone());
             }
         }
