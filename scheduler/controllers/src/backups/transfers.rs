@@ -85,8 +85,8 @@ impl Agents for Context<'_, '_> {
             }
         };
         let progress = self.follow(target, name, order);
-        // A failover has other hosts to go to, until its target owns the volumes.
-        let limit_ms = stall_limit_ms(self.round.state, number).filter(|_| work == Work::Copy);
+        // A failover has other hosts to go to.
+        let limit_ms = stall_limit_ms(self.round.state, number);
         if let (Progress::Running(text), Some(limit_ms)) = (&progress, limit_ms)
             && self.round.has_lasted(format!("{number} stalled at {text}"), limit_ms)
         {

@@ -87,7 +87,10 @@ pub(super) fn advance(
             }
         }
         Phase::Expired { .. } => {
-            if let Some(owner) = owner.filter(|_| has_moved) {
+            // Until the data is installed, the volumes can still return to the holder, or go to the next host.
+            if let Some(owner) =
+                owner.filter(|_| has_moved && running_failover(context, own).is_none())
+            {
                 let successor = successors::choose(context, avoided, own, owner);
                 assign(context, (own, name), (owner, successor), None);
             } else {
@@ -169,11 +172,17 @@ fn assign(
 
 /// Returns the command that ends a running failover of a unit.
 fn cancellation(context: &Context<'_, '_>, own: &Protected<'_>) -> Option<platform_state::Command> {
+    let number = running_failover(context, own)?;
+    Some(backups::Command::CancelTransfer { number }.into())
+}
+
+/// Returns the number of the transfer with which a unit is failing over.
+fn running_failover(context: &Context<'_, '_>, own: &Protected<'_>) -> Option<u64> {
     let platform = &context.round.state.platform;
     let (number, _) = platform.backups.active().find(|(number, transfer)| {
         own.is_in(transfer) && platform.failover.failovers.contains_key(number)
     })?;
-    Some(backups::Command::CancelTransfer { number }.into())
+    Some(number)
 }
 
 /// Grants the holder's latest request, and has the successor grant its requests too.

@@ -15,10 +15,11 @@ use crate::volumes::restore::newer_copies;
 use crate::volumes::transfers::{has_backup, instances};
 
 impl Step<'_> {
-    /// Takes the volumes from a target that may lack their data. They return to the source of a move, or else await a restore.
+    /// Takes the volumes from a target that may lack their data. They return to their intact source, or else await a restore.
     pub(super) fn take_back(&mut self, transfer: &Transfer) {
         let cluster = self.host.view().cluster;
-        let source = intact_source(cluster, transfer).and_then(|it| cluster.agents.get(&it));
+        let source = intact_source(&self.scheduler.state, cluster, transfer)
+            .and_then(|it| cluster.agents.get(&it));
         let (agent, home) = source.map(|it| (it.id, it.description.hostname.clone())).unzip();
         let is_own = |it: Place<'_>| it.labels.is_some_and(|own| transfer.includes(own));
         if !crate::planted("UninstalledVolumeKept") {

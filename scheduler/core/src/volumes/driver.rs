@@ -169,7 +169,9 @@ impl Driver {
                 Phase::Copying(target) | Phase::Stopping(target) => {
                     copy((state, view), (number, transfer), target, agents)
                 }
-                Phase::Installing(target) => install(view, (number, transfer), target, agents),
+                Phase::Installing(target) => {
+                    install((state, view), (number, transfer), target, agents)
+                }
                 Phase::Waiting | Phase::Done(_) | Phase::Failed(_) => continue,
             };
             let since = earlier.get(&number).copied().unwrap_or(view.now);
@@ -242,9 +244,10 @@ fn copy(
     }
 }
 
-/// No task has run since the final copy, so a move can still return to its source. A restore waits while its target exists.
+/// No task has run since the final copy, so a move can still return to its source, and a failover can go to the next host.
+/// Any other restore waits while its target exists.
 fn install(
-    view: View<'_>,
+    (state, view): (&State, View<'_>),
     (number, transfer): (u64, &Transfer),
     target: AgentId,
     agents: &mut dyn Agents,
@@ -252,8 +255,9 @@ fn install(
     if !view.cluster.agents.contains_key(&target) {
         return failure("its agent was removed; run the command again");
     }
-    let can_return =
-        intact_source(view.cluster, transfer).is_some_and(|it| is_connected(view.cluster, it));
+    let source = intact_source(state, view.cluster, transfer);
+    let can_return = state.platform.failover.failovers.contains_key(&number)
+        || source.is_some_and(|it| is_connected(view.cluster, it));
     match agents.work(target, (number, transfer), Work::Install) {
         _ if crate::planted("InstallationNotAwaited") => Step::Enter(Phase::Done(target)),
         Progress::Unconfirmed if can_return => Step::Absent,
@@ -264,9 +268,18 @@ fn install(
     }
 }
 
-/// Returns the source of a move, if it still has all volumes.
-pub(crate) fn intact_source(cluster: &statemachine::State, transfer: &Transfer) -> Option<AgentId> {
-    let Source::Agent(source) = transfer.source else { return None };
+/// Returns the source of a move, or the former holder of a failover, if it still has all volumes.
+pub(crate) fn intact_source(
+    state: &State,
+    cluster: &statemachine::State,
+    transfer: &Transfer,
+) -> Option<AgentId> {
+    let source = match transfer.source {
+        Source::Agent(source) => source,
+        Source::Backup { .. } | Source::Kept { .. } => {
+            super::failover::former_holder(state, transfer)?
+        }
+    };
     let agent = cluster.agents.get(&source)?;
     transfer.volumes.iter().all(|(it, _)| has_volume(agent, &it.resource)).then_some(source)
 }

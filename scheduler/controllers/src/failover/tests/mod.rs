@@ -150,6 +150,60 @@ fn the_next_host_takes_over_from_a_restore_that_fails_or_stalls() {
     }
 }
 
+/// Returns a site whose holder is off, and whose successor is installing the backup.
+fn installing() -> (Site, [AgentId; 3]) {
+    let mut site = Site::new();
+    let roles @ [holder, successor, _] = site.roles();
+    site.host(successor).fault = |order| {
+        matches!(order, AgentOrder::Install { .. }).then(|| AgentStatus::Running("renaming".into()))
+    };
+    site.power_off(holder);
+    site.pass(40);
+    let mut transfers = site.harness.state().platform.backups.active();
+    assert!(transfers.any(|(_, it)| it.phase == backups::Phase::Installing(successor)));
+    drop(transfers);
+    (site, roles)
+}
+
+#[test]
+fn the_next_host_takes_over_from_a_target_that_is_lost_or_stuck_while_it_installs() {
+    let cases: [Impairment; 3] = [
+        Site::power_off,
+        |site, target| {
+            site.host(target).fault = |order| {
+                matches!(order, AgentOrder::Install { .. })
+                    .then(|| AgentStatus::Failed("I/O error".into()))
+            };
+        },
+        |_, _| (),
+    ];
+    for (number, impair) in cases.into_iter().enumerate() {
+        let (mut site, [_, successor, third]) = installing();
+        impair(&mut site, successor);
+        site.pass(80);
+        assert!(
+            site.may_write(third) && !site.may_write(successor),
+            "{number} {:?}",
+            site.outlook()
+        );
+        let failovers = site.harness.state().platform.failover.failovers.values();
+        let periods: Vec<_> = failovers.map(|it| (it.saved_at, it.stopped_at)).collect();
+        assert!(periods.iter().all(|it| *it == periods[0]), "{periods:?}");
+    }
+}
+
+#[test]
+fn a_holder_that_returns_after_a_failed_installation_keeps_its_writes() {
+    let (mut site, [holder, successor, third]) = installing();
+    site.host(third).fault = unreadable;
+    site.power_off(successor);
+    site.pass(45);
+    site.power_on(holder);
+    site.pass(20);
+    assert!(site.may_write(holder), "{:?}", site.outlook());
+    assert!(site.harness.instances(DB).iter().any(|it| it.agent == holder && it.accepts_traffic()));
+}
+
 #[test]
 fn restores_that_fail_everywhere_are_reported_and_repeated_each_minute() {
     let mut site = Site::new();

@@ -11,9 +11,13 @@ use crate::volumes::restore::creation_hold;
 
 /// Returns whether a transfer is a failover from an agent. It waits for no task there, even while the connection seems open.
 pub(crate) fn is_abandoned(state: &State, transfer: &Transfer, agent: AgentId) -> bool {
-    state.platform.failover.failovers.iter().any(|(number, failover)| {
-        failover.former == agent
-            && state.platform.backups.transfers.get(number).is_some_and(|own| **own == *transfer)
+    former_holder(state, transfer) == Some(agent)
+}
+
+/// Returns the agent that a transfer fails over from.
+pub(crate) fn former_holder(state: &State, transfer: &Transfer) -> Option<AgentId> {
+    state.platform.failover.failovers.iter().find_map(|(number, failover)| {
+        (**state.platform.backups.transfers.get(number)? == *transfer).then_some(failover.former)
     })
 }
 
