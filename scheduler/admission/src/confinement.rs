@@ -177,6 +177,7 @@ impl<'a> Review<'a> {
             expands_hostname: _,
             prints_digest: _,
             required_paths: _,
+            shared_paths: _,
             kill_grace_period: _,
             tty: _,
         } = container;

@@ -44,6 +44,7 @@ pub(crate) fn render(
         expands_hostname: _,
         prints_digest: _,
         required_paths: _,
+        shared_paths: _,
         kill_grace_period,
         tty,
         linux,

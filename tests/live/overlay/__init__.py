@@ -27,6 +27,7 @@ def service(hosts: Hosts, name: str, command: str, *, on: Host | None = None, in
     mounts = [{"path": str(it), "source": {"host": str(it)}, "readOnly": True} for it in ["/usr", *Path("/etc").glob("java-*")]]
     mounts += [{"path": "/test", "source": {"host": str(HERE)}, "readOnly": True}]
     mounts += [{"path": "/shared", "source": {"host": str(shared(hosts))}}]
+    container = {"sharedPaths": [str(shared(hosts))]} | container
     container = {"image": {"name": "plain"}, "command": {"shell": command}, "mounts": mounts, "killGracePeriod": 1} | container
     template = {"containers": [{"resources": {"cpus": 0.1, "mem": 256}, "limits": {"cpus": "unlimited"}} | container]}
     constraints = [{"field": "hostname", "operator": "IS", "value": on.name}] if on else []

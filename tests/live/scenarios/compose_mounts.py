@@ -221,7 +221,9 @@ def check_host_paths(hosts: Hosts) -> None:
     project.compose("down")
 
     # No volume records the host that a constraint names. Without its files, the scheduler would prefer the other hosts.
-    project, mount = Checkout(hosts, "named"), f"{hosts.directory}/named-srv:/data"
+    project, source = Checkout(hosts, "named"), f"{hosts.directory}/named-srv"
+    assert "shared: host" in project.up(f"{source}:/data", deploy={"replicas": 2}, status=1)
+    mount = {"type": "bind", "source": source, "target": "/data", "x-mesolith": {"shared": "host"}}
     home = min(hosts.nodes())
     named, two = {"placement": {"constraints": [f"node.hostname == {home}"]}}, {"placement": {"max_replicas_per_node": 2}, "replicas": 2}
     project.up(mount, deploy=named | {"replicas": 2})

@@ -148,7 +148,8 @@ impl<'a> Reader<'a> {
                 error(&format!("template/containers({index})/mounts({mount})"), &cause);
             }
         }
-        if template.group_volumes().any(|volume| volume.shared)
+        let shares_paths = template.containers.iter().any(|it| !it.shared_paths.is_empty());
+        if (shares_paths || template.group_volumes().any(|volume| volume.shared))
             && let Err(cause) = require_level(self.context, "a shared volume")
         {
             error("template", &cause);

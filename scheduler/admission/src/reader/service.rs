@@ -65,6 +65,9 @@ impl Reader<'_> {
         self.complete_ports(&id, &mut given.template, &source);
         let deployed = self.context.state.service(&id).map(AsRef::as_ref);
         crate::sharing::complete(self.context, &mut given, deployed);
+        if source.document.is_empty() {
+            crate::sharing::stop_only_writer_first(&mut given, deployed);
+        }
         self.admit(id.as_str(), &given.template, &source, "id");
         if given.template.containers.iter().any(|it| it.default_arguments.is_some()) {
             let field = (source.locate)("template/containers(0)/defaultArguments");

@@ -173,3 +173,56 @@ fn a_volume_that_has_several_writers_keeps_them() {
     }
     assert_eq!(client.send("PUT services", scaled(2, None)).0, 422);
 }
+
+/// Returns a service with `instances` that mounts a host path at `/data`, with further keys of its container and itself.
+fn with_host_path(instances: u32, path: &str, (own, keys): (Value, Value)) -> Value {
+    let mut service =
+        json!({"id": "/shop/db", "instances": instances, "template": template("serve", false)});
+    service["template"]["containers"][0]["mounts"][0]["source"] = json!({"host": path});
+    for (place, more) in [("/template/containers/0", own), ("", keys)] {
+        let object = service.pointer_mut(place).and_then(Value::as_object_mut).expect("an object");
+        object.extend(more.as_object().cloned().unwrap_or_default());
+    }
+    json!({"services": [service]})
+}
+
+#[test]
+fn a_second_instance_on_a_host_writes_only_to_a_shared_path() {
+    let rule = |operator: &str, value: Value| {
+        let constraint = json!({"field": "hostname", "operator": operator, "value": value});
+        json!({"placement": {"constraints": [constraint]}})
+    };
+    let shared = || (json!({"sharedPaths": ["/srv/db"]}), Value::Null);
+    for (path, keys, status) in [
+        ("/srv/db", (Value::Null, Value::Null), 422),
+        ("/tmp/db", (Value::Null, Value::Null), 422),
+        ("/srv/other", shared(), 422),
+        ("/srv/db", (Value::Null, rule("MAX_PER", json!("2"))), 422),
+        ("/srv/db", (Value::Null, rule("MAX_PER", json!("1"))), 200),
+        ("/srv/db", (Value::Null, rule("UNIQUE", Value::Null)), 200),
+        ("/srv/db", shared(), 200),
+        ("/var/log/app", (Value::Null, Value::Null), 200),
+        ("/srv/app.sock", (Value::Null, Value::Null), 200),
+        ("/var/run/docker.sock", (Value::Null, Value::Null), 200),
+    ] {
+        let request = with_host_path(2, path, keys);
+        let (actual, body) = Client::new(Api::Workloads).send("PUT services", request.clone());
+        assert_eq!(actual, status, "{request}: {body}");
+    }
+
+    let mut client = Client::new(Api::Workloads);
+    client.apply("PUT services", with_host_path(1, "/srv/db", (Value::Null, Value::Null)));
+    let (status, body) = client.send("POST services/shop/db/scale", json!({"instances": 2}));
+    let mount = "/services(0)/template/containers(0)/mounts(0)";
+    assert_eq!((status, error_paths(&body)), (422, vec![mount]), "{body}");
+    let other = (json!({"command": {"entrypoint": ["other"]}}), Value::Null);
+    assert_eq!(client.send("PUT services", with_host_path(1, "/srv/db", other)).0, 200);
+    run_with_one_writer(&mut client);
+    client.apply("PUT services", with_host_path(1, "/srv/db", (Value::Null, Value::Null)));
+    let first = client.harness.instances("shop/db")[0].id;
+    // Sharing restarts nothing, and a path that has several writers keeps them.
+    client.apply("PUT services", with_host_path(2, "/srv/db", shared()));
+    client.apply("PUT services", with_host_path(3, "/srv/db", (Value::Null, Value::Null)));
+    assert_eq!(client.harness.serving("shop/db"), 3);
+    assert!(client.harness.instances("shop/db").iter().any(|it| it.id == first));
+}

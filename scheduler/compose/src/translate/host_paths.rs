@@ -17,6 +17,35 @@ use crate::node::Node;
 /// Where a container has the empty volume that keeps it on its agent.
 pub(super) const ANCHOR_PATH: &str = "/.mesolith";
 
+/// The instances that may write to a host path together.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Sharing {
+    None,
+    /// Those on one agent. Each agent has its own files there.
+    OneHost,
+    /// Every agent has the same files there.
+    AllHosts,
+}
+
+impl Sharing {
+    fn parse(text: &str) -> Option<Self> {
+        match text {
+            "false" => Some(Self::None),
+            "host" => Some(Self::OneHost),
+            "true" => Some(Self::AllHosts),
+            _ => None,
+        }
+    }
+}
+
+/// Returns whether an agent can get several instances of a service, now or when it is scaled.
+fn can_have_neighbors(draft: &Draft<'_>) -> bool {
+    let placement = draft.node.get("deploy").and_then(|it| it.get("placement"));
+    (draft.kind == Kind::Service || draft.kind == Kind::Step && draft.instances() > 1)
+        && !draft.is_global()
+        && placement.is_none_or(|it| it.str_of("max_replicas_per_node") != "1")
+}
+
 /// Returns whether the source of a bind mount is on the caller's host, and not on an agent.
 pub(super) fn is_local(context: &Context<'_>, mount: &Node) -> bool {
     context.binds.get(mount.str_of("source")).is_some_and(|it| *it != Backing::Host)
@@ -90,7 +119,11 @@ pub(super) fn host<'a>(
     if !is_system_path(path) {
         draft.is_exclusive |= !mount.is_set("read_only");
         let own = context.extension(mount, &["backup", "seed", "shared", "size"]);
-        let is_shared = context.flag(own, "shared") == Some(true);
+        let sharing = context.setting(own, ("shared", "true, false or host"), Sharing::parse);
+        let is_shared = sharing == Some(Sharing::AllHosts);
+        if sharing.is_some_and(|it| it != Sharing::None) && can_have_neighbors(draft) {
+            add(&mut draft.container.shared_paths, path.into());
+        }
         if !is_shared {
             draft.host_paths.push((path.into(), mount.clone()));
         }

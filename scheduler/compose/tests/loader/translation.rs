@@ -524,6 +524,12 @@ fn a_host_path_can_be_required_and_backed_up() {
         container(&mount("bind: {create_host_path: false}"))["requiredPaths"],
         json!(["/srv/db"])
     );
+    // Only a path that every agent has needs no anchor.
+    for (value, mounts) in [("host", 2), ("true", 1)] {
+        let shared = container(&mount(&format!("x-mesolith: {{shared: {value}}}")));
+        assert_eq!(shared["sharedPaths"], json!(["/srv/db"]));
+        assert_eq!(shared["mounts"].as_array().map(Vec::len), Some(mounts));
+    }
     let saved = container(&mount("x-mesolith: {backup: true}"));
     let marker = &saved["mounts"][0]["source"]["group"];
     assert_eq!(

@@ -99,6 +99,7 @@ fn mask_container(container: &mut Container) {
         expands_hostname: _,
         prints_digest: _,
         required_paths: _,
+        shared_paths: _,
     } = container;
     mask_command(command);
     mask(labels.values_mut().chain(default_arguments));

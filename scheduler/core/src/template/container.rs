@@ -46,6 +46,9 @@ pub struct Container {
     /// The host paths of its mounts that the agent must not create if they are missing.
     #[serde(skip_serializing_if = "is_default")]
     pub required_paths: Vec<String>,
+    /// The host paths of its mounts that several instances of a service may write to on one agent.
+    #[serde(skip_serializing_if = "is_default")]
+    pub shared_paths: Vec<String>,
     /// Fetched into the sandbox before the command starts.
     #[serde(skip_serializing_if = "is_default")]
     pub artifacts: Vec<Artifact>,

@@ -15,6 +15,7 @@ impl Template {
         let reduce = |template: &Self| {
             let mut reduced = template.unrouted().into_owned();
             for container in &mut reduced.containers {
+                container.shared_paths.clear();
                 for mount in &mut container.mounts {
                     if let MountSource::Group(volume) = &mut mount.source {
                         (volume.exclusive, volume.shared, volume.kind) = (false, false, None);

@@ -74,6 +74,7 @@ fn container(shape: &Shape<'_>, task: &Value, network: &Network) -> Container {
         expands_hostname: false,
         prints_digest: false,
         required_paths: Vec::new(),
+        shared_paths: Vec::new(),
         tty: task["tty"].flag(),
         linux: linux(&task["container"]["linuxInfo"]),
     }

@@ -21,9 +21,17 @@ pub(crate) struct ContentFlags {
     #[arg(long, value_name = "PATH=LOCAL", value_parser = parts)]
     file: Vec<(String, String)>,
 
-    /// Mount a directory of the host, by default at the same path; repeatable. Members need `namespace share`
-    #[arg(long, value_name = "DIRECTORY[:PATH][:ro]", value_parser = host_mount)]
-    mount: Vec<Mount>,
+    /// Mount a directory of the host, by default at the same path; repeatable. `:shared` lets several instances on one host write
+    /// to it. Members need `namespace share`
+    #[arg(long, value_name = "DIRECTORY[:PATH][:ro|:shared]", value_parser = host_mount)]
+    mount: Vec<HostMount>,
+}
+
+#[derive(Clone, Debug)]
+struct HostMount {
+    mount: Mount,
+    /// Its directory, if several instances may write to that.
+    shared: Option<String>,
 }
 
 impl ContentFlags {
@@ -49,7 +57,8 @@ impl ContentFlags {
                 ensure!(earlier.is_none(), "the variable {place} is set more than once");
             }
         }
-        container.mounts.extend(self.mount.iter().cloned());
+        container.mounts.extend(self.mount.iter().map(|it| it.mount.clone()));
+        container.shared_paths.extend(self.mount.iter().filter_map(|it| it.shared.clone()));
         for (inside, local) in &self.file {
             container.mounts.push(files.add(Path::new(local), inside.trim_start_matches("./"))?);
         }
@@ -57,14 +66,16 @@ impl ContentFlags {
     }
 }
 
-fn host_mount(text: &str) -> Result<Mount, &'static str> {
-    let paths = text.strip_suffix(":ro").or(text.strip_suffix(":rw")).unwrap_or(text);
+fn host_mount(text: &str) -> Result<HostMount, &'static str> {
+    let paths = [":ro", ":rw", ":shared"].into_iter().find_map(|it| text.strip_suffix(it));
+    let paths = paths.unwrap_or(text);
     let (host, path) = paths.split_once(':').unwrap_or((paths, paths));
     if !host.starts_with('/') || path.is_empty() || path.contains(':') {
         return Err("expected an absolute path of the host, such as /mnt/data:/data:ro");
     }
     let (source, read_only) = (MountSource::Host(host.into()), text.ends_with(":ro"));
-    Ok(Mount { path: path.into(), source, read_only, mode: None, owner: None })
+    let mount = Mount { path: path.into(), source, read_only, mode: None, owner: None };
+    Ok(HostMount { mount, shared: text.ends_with(":shared").then(|| host.into()) })
 }
 
 fn parts(text: &str) -> Result<(String, String), &'static str> {
