@@ -1,5 +1,7 @@
 //! The copy that an agent keeps of a destroyed volume. Its id follows from the volume's, so a plan can name it in advance.
 
+use crate::volume::{Owner, Record};
+
 /// What a volume of the built-in scheduler shares with one that is created again in its place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place<'a> {
@@ -22,16 +24,29 @@ impl<'a> Place<'a> {
     }
 }
 
-/// Returns the id of the copy that a volume leaves when it is destroyed. A framework's volume leaves none.
-pub fn copy_id(volume: &str) -> Option<String> {
-    Place::of(volume)?;
+/// Returns the persistence id under which a destroyed volume is kept. A framework's volume is not kept.
+///
+/// The id of a volume that the scheduler has adopted from Marathon has no place, so its record supplies one.
+pub fn kept_as(volume: &str, record: Option<&Record>) -> Option<String> {
+    if Place::of(volume).is_some() {
+        return Some(volume.to_owned());
+    }
+    let Owner::Instance { service, index } = &record?.owner else { return None };
+    let owner = service.trim_start_matches('/').replace('/', "_");
+    let name = volume.split('#').nth(1).unwrap_or(volume);
+    let index = index.map_or_default(|it| format!("#{it}"));
+    Some(format!("{owner}.instance-adopted#{name}{index}"))
+}
+
+/// Returns the id of the copy that a volume leaves if it is [kept](kept_as).
+pub fn copy_id(volume: &str) -> String {
     // Masters and agents of different releases must compute the same value.
     let [high, low] = [1_u64, 2].map(|seed| {
         volume.bytes().chain([0; 4]).fold(seed, |hash, byte| {
             (hash ^ u64::from(byte)).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29)
         })
     });
-    Some(format!("{high:016x}{low:016x}"))
+    format!("{high:016x}{low:016x}")
 }
 
 #[cfg(test)]
@@ -41,11 +56,9 @@ mod tests {
     #[test]
     fn the_volumes_of_an_instance_have_copies_with_different_short_ids() {
         let ids = ["a#0", "b#0", "a#group"].map(|it| copy_id(&format!("db.instance-1#{it}")));
-        let starts: std::collections::BTreeSet<_> =
-            ids.iter().flatten().map(|it| &it[..8]).collect();
+        let starts: std::collections::BTreeSet<_> = ids.iter().map(|it| &it[..8]).collect();
         assert_eq!(starts.len(), 3);
-        assert_eq!(ids[0].as_deref(), Some("3308b254e16f461b075f4c0e441aa12c"));
-        assert_eq!(copy_id("db#data#1"), None);
+        assert_eq!(ids[0], "3308b254e16f461b075f4c0e441aa12c");
     }
 
     #[test]

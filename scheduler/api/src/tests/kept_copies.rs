@@ -42,7 +42,7 @@ fn destroyed() -> (Client, Vec<Kept>) {
             let id = volume.persistence_id.expect("it exists");
             Kept {
                 agent: volume.agent,
-                id: task_preparation::kept::copy_id(&id).expect("an id").into(),
+                id: task_preparation::kept::copy_id(&id).into(),
                 volume: id,
                 role: Some(volume.role.to_string().into()),
                 arrival: None,

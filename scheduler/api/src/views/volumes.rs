@@ -42,7 +42,7 @@ pub(crate) fn volume(context: Context<'_>, volume: &Listed) -> types::Volume {
         origin: volume.origin.clone(),
         kind: volume.kind,
         generation: generations.map(|it| it.newest),
-        copy: scheduler_core::volumes::kept::copy_of(context.view.cluster, volume),
+        copy: scheduler_core::volumes::kept::copy_of(context.state, context.view.cluster, volume),
     }
 }
 

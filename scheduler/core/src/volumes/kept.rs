@@ -32,10 +32,13 @@ pub enum Cause {
 }
 
 /// Returns the id of the copy that the destruction of a volume leaves.
-pub fn copy_of(cluster: &statemachine::State, volume: &Listed) -> Option<String> {
+pub fn copy_of(state: &State, cluster: &statemachine::State, volume: &Listed) -> Option<String> {
     let has_data = !matches!(volume.kind, Some(VolumeKind::Anchor | VolumeKind::HostPath));
     cluster.agents.get(&volume.agent).filter(|agent| has_data && policy(agent).keeps_copies())?;
-    copy_id(volume.persistence_id.as_deref()?)
+    let id = volume.persistence_id.as_deref()?;
+    // Only its record shows the agent that a volume from Marathon is the scheduler's.
+    let has_record = state.generations.get(&volume.instance).is_some_and(|it| it.contains_key(id));
+    (has_record || Place::of(id).is_some()).then(|| copy_id(id))
 }
 
 /// The former data of a volume, which an agent has set aside.

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 
 use agent_model::volume::{DiskSource, Volume};
 use agent_sys::file::optional;
-use task_preparation::kept::copy_id;
+use task_preparation::kept::{copy_id, kept_as};
 use tokio::sync::Notify;
 
 use super::VolumeDirectories;
@@ -31,12 +31,14 @@ impl VolumeDirectories {
         let is_complete = !self.is_marked(volume, since)?;
         let has_data = optional(is_empty(&directory))?
             .is_some_and(|is_empty| is_complete || !is_empty && volume.disk.is_work_dirs());
-        let Some(id) = copy_id(&volume.id).filter(|_| has_data) else {
+        let record = self.load_record(volume)?.record;
+        let Some(id) = kept_as(&volume.id, record.as_ref()).filter(|_| has_data) else {
             return disk.move_to_trash(&directory);
         };
-        let origin = Origin { is_intact: true, is_destroyed: true, ..Origin::of(volume) };
+        let origin = Origin { id, is_intact: true, is_destroyed: true, ..Origin::of(volume) };
         let merges = fs::read(self.merge_record(volume)).ok();
-        match disk.keep(volume, &id, |kept| origin.write(kept, merges.as_deref())) {
+        match disk.keep(volume, &copy_id(&volume.id), |kept| origin.write(kept, merges.as_deref()))
+        {
             // The request may be what frees this disk.
             Err(error)
                 if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::CrossesDevices) =>

@@ -413,8 +413,8 @@ impl VolumeDirectories {
             if tracked_volume.disk.as_ref().is_some_and(|id| *id != disk.id) {
                 return Err(io::Error::other("the volume's disk is not mounted"));
             }
-            self.remove_record(volume)?;
-            self.destroy(&disk, volume, tracked_volume.since)
+            self.destroy(&disk, volume, tracked_volume.since)?;
+            self.remove_record(volume)
         };
         let discarded = discard().and_then(|()| self.unmark(volume, tracked_volume.since));
         if let Err(error) = &discarded {

@@ -132,7 +132,7 @@ impl VolumeDirectories {
     }
 
     /// Reads a volume's record, and publishes it. A corrupt one counts as missing, so that an operator can accept its copy.
-    fn load_record(&self, volume: &Volume) -> io::Result<Reported> {
+    pub(super) fn load_record(&self, volume: &Volume) -> io::Result<Reported> {
         let content = optional(fs::read(self.record_of(volume)))?.unwrap_or_default();
         let found = Reported {
             id: volume.id.clone(),

@@ -393,7 +393,7 @@ fn only_the_data_of_the_built_in_scheduler_outlasts_its_volume() {
 
     let (fixture, own, moved) = (Fixture::new(), "db.instance-1#data#0", "db.instance-1#log#0");
     let parent = Fixture::volume(own).disk.volumes(fixture.0.path()).join(REPLACED);
-    let kept = parent.join(task_preparation::kept::copy_id(own).expect("an id"));
+    let kept = parent.join(task_preparation::kept::copy_id(own));
     // A later volume with the same id leaves a second copy.
     for (generation, text) in [(1, "first"), (2, "second")] {
         let agent = fixture.agent(&[(own, generation), (moved, generation), ("a", generation)]);
@@ -409,4 +409,35 @@ fn only_the_data_of_the_built_in_scheduler_outlasts_its_volume() {
     let origin = Origin::read(&kept).expect("a record");
     assert!(origin.is_destroyed && origin.is_intact && origin.id == own && origin.role == "r");
     assert_eq!(kept.metadata().expect("a directory").mode() & 0o777, 0o700);
+}
+
+#[test]
+fn a_volume_that_was_adopted_from_marathon_is_kept_under_its_instance() {
+    use task_preparation::kept::{Place, copy_id};
+    use task_preparation::volume::{Advance, Owner, Record};
+
+    use crate::storage::kept_copies::{Origin, REPLACED};
+
+    let (fixture, adopted, foreign) = (Fixture::new(), "db#data#1", "db#data#2");
+    let (agent, volume) = (fixture.agent(&[(adopted, 1), (foreign, 1)]), Fixture::volume(adopted));
+    let record = Record {
+        id: volume.id.clone(),
+        role: volume.role.clone(),
+        owner: Owner::Instance { service: "/shop/db".into(), index: Some(2) },
+        kind: None,
+        origin: None,
+        host: "host".into(),
+        generation: 1,
+    };
+    agent.write_record(&volume, &Advance { record, required: 0 }).expect("written");
+    for id in [adopted, foreign] {
+        fs::write(fixture.file(id), "rows").expect("written");
+    }
+    fixture.agent(&[]);
+    let parent = volume.disk.volumes(fixture.0.path()).join(REPLACED);
+    assert_eq!(fs::read_dir(&parent).expect("listed").count(), 1, "a framework's leaves no copy");
+    let kept = parent.join(copy_id(adopted));
+    assert_eq!(fs::read_to_string(kept.join(adopted).join("file")).expect("kept"), "rows");
+    let origin = Origin::read(&kept).expect("a record");
+    assert_eq!(Place::of(&origin.id), Place::of("shop_db.instance-3#data#2"));
 }

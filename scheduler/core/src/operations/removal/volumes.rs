@@ -79,7 +79,7 @@ pub(super) fn select(
         removal.archives = own.iter().any(|it| is_anchored(it));
     }
     removal.kept.extend(destroyed.iter().filter_map(|volume| {
-        let copy = copy_of(view.cluster, volume)?.into();
+        let copy = copy_of(state, view.cluster, volume)?.into();
         Some(Effect::CopyKept { volume: name(volume).into(), copy })
     }));
     removal.deletions.volumes.extend(destroyed.iter().map(|volume| NamedVolume {
