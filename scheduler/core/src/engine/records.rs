@@ -17,8 +17,16 @@ use crate::volumes::group::writers;
 use crate::volumes::users::{group_records, mounted};
 use crate::volumes::{Holding, anonymous, locate_at, newest, restore};
 
-/// How long a volume in use keeps its generation. A disk that is reverted by less can go unnoticed.
-const GENERATION_MS: u64 = 600_000;
+const GENERATION_MIN_MS: u64 = 60_000;
+const GENERATION_MAX_MS: u64 = 600_000;
+/// Each generation is an event, so the period grows by this much with each reservation.
+const GENERATION_STEP_MS: u64 = 1000;
+
+/// Returns how long a volume in use keeps its generation. A disk that is reverted by less can go unnoticed.
+fn generation_ms(state: &State) -> u64 {
+    (state.generations.len() as u64 * GENERATION_STEP_MS)
+        .clamp(GENERATION_MIN_MS, GENERATION_MAX_MS)
+}
 
 impl Step<'_> {
     /// Counts the generations in an agent's report, and orders the records that are missing or due.
@@ -40,7 +48,8 @@ impl Step<'_> {
             self.count_generation(&record, agent.id, copy);
             let known = generations(&self.scheduler.state, record.id, &copy.id);
             let is_old = |it: &Generations| {
-                self.now().since_ms(it.at) >= GENERATION_MS && self.is_in_use(&record)
+                self.now().since_ms(it.at) >= generation_ms(&self.scheduler.state)
+                    && self.is_in_use(&record)
             };
             if record.agent == agent.id && known.is_none_or(|it| it.is_accepted || is_old(it)) {
                 due.insert(record.id);

@@ -102,7 +102,7 @@ fn a_generation_advances_with_each_backup_and_restart_and_while_it_is_used() {
                 let task = site.harness.instances("a/db")[0].tasks[0].id.clone();
                 site.harness.report(&task, TaskState::Failed, None);
             },
-            |site| site.harness.pass_ms(600_000),
+            |site| site.harness.pass_ms(60_000),
         ];
         for step in steps {
             step(&mut site);
