@@ -20,7 +20,7 @@ EXAMPLES = Path(__file__).resolve().parents[3] / "docs/examples"
 
 
 @contextlib.contextmanager
-def deployed(mesolith: str, name: str, *stand_ins: StandIn, count: int = 4, **overrides: dict) -> Iterator[Example]:
+def deployed(mesolith: str, name: str, *stand_ins: StandIn, count: int = 4, masters: int = 3, **overrides: dict) -> Iterator[Example]:
     """Deploys `docs/examples/NAME` on `count` hosts. `overrides` has further keys for each service, such as a small heap."""
     archives = {it.image: build(it) for it in stand_ins}
     with hosts_with(mesolith, count) as hosts:
@@ -30,7 +30,7 @@ def deployed(mesolith: str, name: str, *stand_ins: StandIn, count: int = 4, **ov
             link.symlink_to(archive)
         for host in hosts:
             host.assign_boot_id()
-        site = Site(hosts, hosts.all, masters=3)
+        site = Site(hosts, hosts.all, masters)
         site.timeout = 600
         example = Example(site, name, overrides)
         try:
@@ -49,6 +49,9 @@ class Example:
 
     def compose(self, *words: str, **options: Any) -> Any:
         return self.site.compose(self.name, *words, **options)
+
+    def shell(self, service: str, slot: int, script: str, **options: Any) -> Any:
+        return self.compose("exec", "--index", str(slot), service, "sh", "-ec", script, **options)
 
     def up(self) -> None:
         if self.overrides:
@@ -108,7 +111,7 @@ class Example:
             with self.measured("drain", ledger):
                 self.drain(drained := self.holders(service)[0])
             assert drained not in self.holders(service)
-            with self.measured("killed host", ledger), self.killed(self.holders(service)[0]):
+            with self.measured("killed host", ledger), self.killed(self.holders(service)[-1]):
                 ledger.await_writes(self.site.timeout, count=50)
         ledger.check(self.site.timeout)
         self.site.step(f"all {len(ledger.acknowledged)} acknowledged writes are stored")
