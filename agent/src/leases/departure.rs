@@ -1,23 +1,19 @@
 //! Announces that the host is shutting down, so that its services wait for its return instead of failing over.
 
-use std::process::Stdio;
 use std::time::Duration;
 
-use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 
 use super::{Leases, lock};
 
-const SYSTEMD_TIMEOUT: Duration = Duration::from_secs(5);
 /// It covers an election, because the leader may stop with this host.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Leases {
-    /// Returns once the agent may exit. If only the agent stops, its containers keep running, and nothing is announced.
+    /// Returns once the agent may exit.
     pub(crate) async fn announce_shutdown(&self) {
-        let has_duties = !lock(&self.keeper).is_idle();
-        if !has_duties || !is_host_stopping().await {
+        if lock(&self.keeper).is_idle() {
             return;
         }
         tracing::info!("the host is shutting down; suspending the failover of its services");
@@ -41,11 +37,4 @@ impl Leases {
         keeper.has_left()
             && deadlines.all(|(name, end_ms)| self.file(name).deadline_ms() == *end_ms)
     }
-}
-
-async fn is_host_stopping() -> bool {
-    let mut command = Command::new("systemctl");
-    command.arg("is-system-running").stdin(Stdio::null()).kill_on_drop(true);
-    let output = timeout(SYSTEMD_TIMEOUT, command.output()).await;
-    matches!(output, Ok(Ok(output)) if output.stdout.trim_ascii() == b"stopping")
 }

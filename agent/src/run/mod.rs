@@ -189,6 +189,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
         Arc::clone(&recorder),
         inputs.clone(),
     ));
+    let shutdown = Box::pin(host_shutdown::prepare(&leases, inputs.clone()));
     let unregister_signal = unregister_on(unregister_signal, inputs.clone());
     let masters = (config.master.0.clone(), security.connect_options());
     let session = Session::new(
@@ -225,7 +226,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
         () = networking => Ok(()),
         () = health.monitor() => Ok(()),
         () = estimates => Ok(()),
-        () = stop.cancelled().then(|()| Box::pin(leases.announce_shutdown())) => Ok(()),
+        () = stop.cancelled().then(|()| shutdown) => Ok(()),
     };
     drop(samplers);
     recorder.flush();

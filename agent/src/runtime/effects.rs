@@ -105,6 +105,7 @@ impl Effects {
             Effect::Greet(reply, hello) => drop(reply.send(hello)),
             Effect::ConfirmWelcome(reply, is_ours) => drop(reply.send(is_ours)),
             Effect::RespondToExecutor(reply, response) => drop(reply.send(response)),
+            Effect::CountMembers(reply, count) => drop(reply.send(count)),
             Effect::ConfirmCheck(reply, continues) => drop(reply.send(continues)),
             Effect::Check(executor, container, checks) => {
                 self.check(&executor, &(*container).into(), checks);

@@ -24,6 +24,8 @@ pub enum Order {
     Observe { framework: String, task: String, inquiry: Inquiry },
     /// Replaces the record of a volume.
     AdvanceVolume { advance: volume::Advance },
+    /// Responds to [`Notice::HostStopping`] with the number of members of sets that have not stopped yet.
+    AwaitMembers { count: u32 },
 }
 
 /// An agent's message to the scheduler.
@@ -41,6 +43,8 @@ pub enum Notice {
     Visited { visits: Vec<Visits> },
     /// Lists the volumes with their records: in each session, after each change, and periodically.
     VolumesListed { volumes: Vec<volume::Reported> },
+    /// Announces that the host is shutting down. It is repeated while the agent waits for its members to stop.
+    HostStopping,
 }
 
 impl Notice {
@@ -51,7 +55,7 @@ impl Notice {
             | Self::Prepared { framework, .. }
             | Self::DataUnclaimed { framework, .. }
             | Self::Observed { framework, .. } => Some(framework),
-            Self::Visited { .. } | Self::VolumesListed { .. } => None,
+            Self::Visited { .. } | Self::VolumesListed { .. } | Self::HostStopping => None,
         }
     }
 }

@@ -244,6 +244,9 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
             });
             it.text("task_id", task).maybe("message", cause)
         }
+        Event::HostShutdownChanged { agent, shutdown, .. } => {
+            it.text("agent_id", names.agent(*agent)).text("waiting", shutdown.is_some())
+        }
         Event::InstanceWithdrawn { instance, stopping, .. } => it
             .text("instance", instance)
             .text("reason", format!("{:?}", stopping.cause))

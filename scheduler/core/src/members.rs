@@ -43,11 +43,21 @@ pub(crate) fn max_down(service: &Service) -> usize {
 
 /// Counts the running members of a service's set on an agent, if they are too many to stop and not the whole set.
 pub(crate) fn crowd_on(state: &State, service: &Service, agent: AgentId) -> Option<usize> {
-    let services = peers(state, service).map(AsRef::as_ref).chain([service]);
-    let running = services.flat_map(|own| own.instances.values()).filter(|it| !it.is_stopped());
-    let (here, elsewhere): (Vec<_>, Vec<_>) = running.partition(|it| it.agent == agent);
+    let (here, elsewhere): (Vec<_>, Vec<_>) =
+        running(state, service).partition(|it| it.agent == agent);
     (belongs(state, service) && here.len() > max_down(service) && !elsewhere.is_empty())
         .then_some(here.len())
+}
+
+/// Returns whether a service's set has members other than those that run on an agent.
+pub(crate) fn extends_beyond(state: &State, service: &Service, agent: AgentId) -> bool {
+    set_size(state, service) > running(state, service).filter(|it| it.agent == agent).count()
+}
+
+/// Iterates over the instances of a service and its peers that have not stopped.
+fn running<'a>(state: &'a State, service: &'a Service) -> impl Iterator<Item = &'a Arc<Instance>> {
+    let services = peers(state, service).map(AsRef::as_ref).chain([service]);
+    services.flat_map(|own| own.instances.values()).filter(|it| !it.is_stopped())
 }
 
 /// Marathon's API keeps Marathon's semantics.

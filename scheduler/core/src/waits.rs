@@ -77,7 +77,7 @@ pub enum TurnCause {
     Down(Path),
     /// Its command `may_stop` has failed, with this description.
     Refused(Arc<str>),
-    /// It has asked to stop after the other members.
+    /// It has asked to stop after the other members, or the host of another one is shutting down.
     Last,
 }
 

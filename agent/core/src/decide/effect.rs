@@ -87,6 +87,8 @@ pub enum Effect {
     /// Run these checks for a container's task.
     Check(ExecutorKey, Box<ContainerLaunch>, Vec<Check>),
     ConfirmCheck(oneshot::Sender<bool>, bool),
+    /// Reply to [`Input::HostStopping`](super::Input::HostStopping).
+    CountMembers(oneshot::Sender<u32>, u32),
     /// Launch a nested client container.
     LaunchNested(Box<NestedLaunch>),
     /// Launch a client container next to a default executor's tasks. A session carries the connection to its client.

@@ -60,6 +60,8 @@ pub enum Input {
     Unclaimed(String, task_preparation::replica::Unclaimed),
     /// The volumes have these records.
     VolumesListed(Vec<task_preparation::volume::Reported>),
+    /// The host is shutting down. The reply is the number of members that the leader has yet to stop.
+    HostStopping(oneshot::Sender<u32>),
     /// The containers of a launch are validated and have their images, unless there is an error.
     Prepared {
         preparation: super::Preparation,

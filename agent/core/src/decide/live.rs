@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use agent_model::keys::{ExecutorKey, TaskKey};
 use agent_model::launch::Process;
 use agent_model::totals::TaskTotals;
+use futures::channel::oneshot;
 use protocol::access::Acls;
 use protocol::agents::{Draining, Resources};
 use protocol::v1::agent::response::WaitContainer;
@@ -74,6 +75,8 @@ pub struct LiveState {
     pub(super) uncounted: Option<super::uncounted::Uncounted>,
     /// Set if the agent exits once its containers have terminated.
     pub leaving: Option<Departure>,
+    /// The reply to the latest announcement of the host's shutdown, until the leader responds.
+    pub(super) host_shutdown: Option<oneshot::Sender<u32>>,
     last_stream: u64,
     pub counts: Counts,
 }

@@ -195,6 +195,10 @@ impl<'a> Transition<'a> {
                 self.notify(Notice::DataUnclaimed { framework, data });
             }
             Input::VolumesListed(volumes) => self.notify(Notice::VolumesListed { volumes }),
+            Input::HostStopping(reply) => {
+                self.live.host_shutdown = Some(reply);
+                self.notify(Notice::HostStopping);
+            }
             Input::SlotsProgressed(slots) => self.report_slots(slots),
             Input::Discarded { container_id } => self.discarded(&container_id),
             Input::Unsubscribed { executor, stream } => self.unsubscribed(&executor, stream),
@@ -237,6 +241,11 @@ impl<'a> Transition<'a> {
             Order::Prepare { launch } => self.prepare(&launch),
             Order::Replica(order) => self.change_replicas(order),
             Order::AdvanceVolume { advance } => self.effect(Effect::AdvanceVolume(advance.into())),
+            Order::AwaitMembers { count } => {
+                if let Some(reply) = self.live.host_shutdown.take() {
+                    self.effect(Effect::CountMembers(reply, count));
+                }
+            }
             Order::Observe { framework, task, inquiry } => {
                 self.observe(framework, task, inquiry);
             }

@@ -16,6 +16,7 @@ variants!(task_orders::Order => Order in order {
     Replica(order),
     Observe { framework, task, inquiry },
     AdvanceVolume { advance },
+    AwaitMembers { count },
 });
 variants!(task_orders::Notice => Notice in notice {
     SlotsProgressed { framework, reports },
@@ -24,6 +25,7 @@ variants!(task_orders::Notice => Notice in notice {
     Observed { framework, task, observation },
     Visited { visits },
     VolumesListed { volumes },
+    HostStopping,
 });
 
 fields!(task_slots::Assignment => SlotAssignment { task, position, indexes, next, recorded });

@@ -83,7 +83,8 @@ impl Generator {
 
     pub(super) fn order(&mut self) -> Order {
         let (framework, task) = (self.text(), self.text());
-        match self.below(8) {
+        match self.below(9) {
+            8 => Order::AwaitMembers { count: self.int() },
             7 => Order::AdvanceVolume {
                 advance: volume::Advance { record: self.volume_record(), required: self.long() },
             },
@@ -168,7 +169,8 @@ impl Generator {
 
     pub(super) fn notice(&mut self) -> Notice {
         let framework = self.text();
-        match self.below(6) {
+        match self.below(7) {
+            6 => Notice::HostStopping,
             5 => Notice::VolumesListed {
                 volumes: self.list(|any| volume::Reported {
                     id: any.text(),

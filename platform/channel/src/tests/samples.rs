@@ -58,6 +58,7 @@ fn order_fields(order: &Order) -> Value {
         Order::Prepare { launch } => json!({"launch": launch.to_vec()}),
         Order::Replica(order) => json!({"replica": order}),
         Order::AdvanceVolume { advance } => json!({"advance": advance}),
+        Order::AwaitMembers { count } => json!({"count": count}),
         Order::Observe { framework, task, inquiry } => {
             json!({"framework": framework, "task": task, "inquiry": inquiry})
         }
@@ -78,6 +79,7 @@ fn notice_fields(notice: &Notice) -> Value {
         }
         Notice::Visited { visits } => json!({"visits": visits}),
         Notice::VolumesListed { volumes } => json!({"volumes": volumes}),
+        Notice::HostStopping => json!({}),
     }
 }
 

@@ -248,6 +248,11 @@ fn to_evacuation(search: &mut Search<'_>, draft: &mut Draft) -> Found<()> {
                 ..event
             })
         }
+        Some((Evacuation::Shutdown, _)) => {
+            let host = draft.incident.host.as_deref().unwrap_or_default();
+            draft.incident.cause = Some(format!("host {host} was shutting down"));
+            None
+        }
         None => None,
     };
     if let Some(event) = event {

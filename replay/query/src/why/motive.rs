@@ -129,6 +129,7 @@ impl Motive {
             (StopCause::Evacuated, _) => match evacuation {
                 Some(Evacuation::Drain(_)) => "its agent was drained".into(),
                 Some(Evacuation::Maintenance) => "its agent was scheduled for maintenance".into(),
+                Some(Evacuation::Shutdown) => "its host was shutting down".into(),
                 None => "its agent was drained or scheduled for maintenance".into(),
             },
             (StopCause::Requested | StopCause::Wiped, _) => {

@@ -47,6 +47,8 @@ pub(super) struct Agenda {
     pub(super) unclaimed: BTreeMap<AgentId, task_preparation::replica::Unclaimed>,
     /// The latest list of each agent's volumes.
     pub(super) records: BTreeMap<AgentId, Vec<task_preparation::volume::Reported>>,
+    /// The agents that have announced the shutdown of their host, and await a response.
+    pub(super) shutdowns: BTreeMap<AgentId, statemachine::Session>,
     pub(super) waiting: Queue,
     /// Whether `waiting` is still in the order in which a new leader has planned the workloads.
     pub(super) is_unordered: bool,
@@ -125,6 +127,7 @@ impl Agenda {
             || !self.sweeps.is_empty()
             || !self.unclaimed.is_empty()
             || !self.records.is_empty()
+            || !self.shutdowns.is_empty()
             || self.is_placement_due() && !self.postponed.is_paused(now)
             || self.next_timer().is_some_and(|at| at <= now)
             || self.is_search_due(now)

@@ -51,6 +51,7 @@ mod review;
 mod search;
 mod sharing;
 mod shortlist;
+mod shutdowns;
 mod stop_requests;
 mod subscription;
 mod successor_requests;
@@ -370,6 +371,8 @@ impl Step<'_> {
                 self.process_update(&task);
             } else if let Some((agent, volumes)) = agenda.records.pop_first() {
                 self.review_records(agent, &volumes);
+            } else if let Some((agent, session)) = agenda.shutdowns.pop_first() {
+                self.answer_shutdown(agent, session);
             } else if let Some(project) = agenda.projects.pop_first() {
                 self.supervise_project(&project);
             } else if let Some(deployment) = agenda.deployments.pop_first() {

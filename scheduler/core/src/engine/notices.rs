@@ -16,7 +16,10 @@ impl Scheduler {
         notice: Notice,
     ) {
         let own = self.framework(cluster);
-        if own.is_none_or(|own| notice.framework().is_some_and(|id| *own.wire_id != *id)) {
+        let is_foreign =
+            own.is_none_or(|own| notice.framework().is_some_and(|id| *own.wire_id != *id));
+        // A host waits for the response even if the scheduler was never used.
+        if is_foreign && notice != Notice::HostStopping {
             return;
         }
         match notice {
@@ -37,6 +40,7 @@ impl Scheduler {
             Notice::Observed { task, observation, .. } => {
                 self.receive_observation(agent, &task, &observation);
             }
+            Notice::HostStopping => drop(self.agenda.shutdowns.insert(agent, session)),
             Notice::Visited { visits } => self.receive_visits(visits),
             Notice::VolumesListed { volumes } => drop(self.agenda.records.insert(agent, volumes)),
         }

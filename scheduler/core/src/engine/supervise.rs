@@ -36,6 +36,7 @@ impl Step<'_> {
             .into_iter()
             .chain(inquiry_at)
             .chain(self.review_contact(id))
+            .chain(self.review_shutdowns(id))
             .chain(self.review_move(id))
             .chain(self.review_successors(id))
             .min();

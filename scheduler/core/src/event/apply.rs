@@ -156,6 +156,11 @@ impl State {
                 refusals.remove(task);
                 refusals.insert(task.clone(), refusal.clone()?);
             }
+            Event::HostShutdownChanged { service, agent, shutdown } => {
+                let shutdowns = &mut self.service_mut(service)?.shutdowns;
+                shutdowns.remove(agent);
+                shutdowns.insert(*agent, (*shutdown)?);
+            }
             Event::InstanceWithdrawn { service, instance, stopping } => {
                 self.instance_mut(service, *instance)?.stopping = Some(*stopping);
             }

@@ -163,6 +163,8 @@ events! {
     InstanceContactChanged { service: Path, instance: Uuid, silence: Option<Silence> },
     /// A member of a set has refused a planned stop or, with `None`, has allowed it or is no longer due to stop.
     StopRefusalChanged { service: Path, task: TaskId, refusal: Option<crate::model::Refusal> },
+    /// The host of a member is shutting down or, with `None`, no longer waits for the member to stop.
+    HostShutdownChanged { service: Path, agent: AgentId, shutdown: Option<crate::model::Shutdown> },
     /// An instance was withdrawn from discovery, and will be killed.
     InstanceWithdrawn { service: Path, instance: Uuid, stopping: Stopping },
     /// An instance is replaced on another agent to restore the spread.
@@ -345,6 +347,7 @@ impl Event {
             | Self::InstanceContactChanged { service, .. }
             | Self::UpdateFailureChanged { service, .. }
             | Self::StopRefusalChanged { service, .. }
+            | Self::HostShutdownChanged { service, .. }
             | Self::InstanceWithdrawn { service, .. }
             | Self::MoveStarted { service, .. }
             | Self::MoveEnded { service, .. }

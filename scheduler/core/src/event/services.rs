@@ -138,6 +138,7 @@ fn new_service(id: &Path, current: Arc<Version>, deployment: Uuid) -> Service {
         trial: None,
         scaling: Scaling::default(),
         refusals: OrdMap::new(),
+        shutdowns: OrdMap::new(),
     }
 }
 

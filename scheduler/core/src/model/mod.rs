@@ -49,7 +49,7 @@ pub use crashes::Crashes;
 pub use deployment::{Action, ActionKind, Deployment, Outcome, Phase, Rollout};
 pub(crate) use end_cause::is_loss;
 pub use end_cause::{DISK_LIMIT, EndCause, KnownCause};
-pub use evacuation::Evacuation;
+pub use evacuation::{Evacuation, Shutdown};
 pub use eviction::{EVICTIONS_MAX, Eviction, Ground, PREEMPTED, Victim, Workload};
 pub use exits::{Archived, Exits};
 pub use fault::Fault;

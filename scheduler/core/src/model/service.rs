@@ -70,6 +70,9 @@ pub struct Service {
     /// The members that are due to stop, and whose command `may_stop` has not allowed that.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub refusals: OrdMap<TaskId, super::refusal::Refusal>,
+    /// The hosts that are shutting down, and wait for its instances to stop. It launches none there.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub shutdowns: OrdMap<AgentId, super::evacuation::Shutdown>,
 }
 
 /// A version whose deployment failed.

@@ -7,7 +7,9 @@ use task_preparation::replica::Contents;
 
 use crate::host::View;
 use crate::model::operations::HostData;
-use crate::model::{Criterion, Instance, Replica, Scale, Service, Spec, State, StopCause, Version};
+use crate::model::{
+    Criterion, Evacuation, Instance, Replica, Scale, Service, Spec, State, StopCause, Version,
+};
 use crate::placement::maintenance_period;
 use crate::template::{Command, Probe};
 
@@ -109,6 +111,7 @@ pub(crate) fn needs_rescue(
     };
     let is_host_leaving =
         view.cluster.agents.get(&instance.agent).is_none_or(|own| own.drain.is_some())
+            || stopping.evacuation == Some(Evacuation::Shutdown)
             || maintenance_period(view, instance.agent).is_some_and(|own| own.contains(&view.now));
     // No request is behind a move for the spread, so even temporary files undo it.
     if stopping.cause == StopCause::Evacuated && !is_host_leaving {

@@ -8,7 +8,7 @@ use statemachine::Time;
 use super::command::Rejection;
 use crate::event::Event;
 use crate::host::View;
-use crate::model::{Instance, Path, Service, State, StopCause, Stopping, Uuid};
+use crate::model::{Evacuation, Instance, Path, Service, State, StopCause, Stopping, Uuid};
 use crate::placement::evacuation_of;
 
 pub(super) fn find<'a>(state: &'a State, id: &Path) -> Result<&'a Arc<Service>, Rejection> {
@@ -57,11 +57,12 @@ pub(crate) fn withdrawal(
     Event::InstanceWithdrawn { service: service.id.clone(), instance: instance.id, stopping }
 }
 
-/// Withdraws an instance that must leave its agent, with the drain or the maintenance that causes that.
+/// Withdraws an instance that must leave its agent, with the drain, maintenance or shutdown that causes that.
 pub(crate) fn evacuation(view: View<'_>, service: &Service, instance: &Instance) -> Event {
     let mut event = withdrawal(service, instance, StopCause::Evacuated, view.now);
     if let Event::InstanceWithdrawn { stopping, .. } = &mut event {
-        stopping.evacuation = evacuation_of(view, instance.agent);
+        let shutdown = service.shutdowns.get(&instance.agent).map(|_| Evacuation::Shutdown);
+        stopping.evacuation = evacuation_of(view, instance.agent).or(shutdown);
     }
     event
 }

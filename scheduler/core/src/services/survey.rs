@@ -186,7 +186,7 @@ pub(super) fn survey<'a>(
         } else if exceeds_health_failures(state, view, service, instance) {
             Standing::Unhealthy
         } else if let Some(deadline) =
-            evacuation(view, instance, is_pinned, timer).filter(|_| may_evacuate)
+            evacuation(view, (service, instance), is_pinned, timer).filter(|_| may_evacuate)
         {
             Standing::Evacuating(deadline)
         } else if service.rollout.is_none()
@@ -222,7 +222,7 @@ pub(super) fn survey<'a>(
 /// Returns the deadline of an instance that must leave its agent.
 fn evacuation(
     view: View<'_>,
-    instance: &Instance,
+    (service, instance): (&Service, &Instance),
     is_pinned: bool,
     timer: &mut Timer,
 ) -> Option<Time> {
@@ -235,6 +235,10 @@ fn evacuation(
             limit_ms
         };
         return Some(view.timeout(drain.started_at, limit_ms));
+    }
+    // The host has the time limit, because that must also hold without a leader.
+    if service.shutdowns.contains_key(&agent.id) {
+        return Some(Time(u64::MAX));
     }
     // An instance that cannot move keeps running until the machine goes down.
     let period = maintenance_period(view, agent.id).filter(|_| !is_pinned)?;

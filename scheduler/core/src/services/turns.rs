@@ -27,6 +27,8 @@ pub(super) struct Roster {
     lacking: Vec<(Path, usize)>,
     /// Whether a member is due to stop that has not asked to stop last.
     has_earlier: bool,
+    /// Whether a member serves on a host that is shutting down. It goes first, because that host waits only for a limited time.
+    has_urgent: bool,
     /// The agents that run a member, or have its data.
     agents: BTreeSet<AgentId>,
     /// When a member last became ready.
@@ -61,6 +63,7 @@ impl Roster {
             own: Count::default(),
             lacking: Vec::new(),
             has_earlier: false,
+            has_urgent: false,
             agents: BTreeSet::new(),
             progress_at: Time(0),
         };
@@ -97,6 +100,7 @@ impl Roster {
             let instance = member.instance;
             let leaves = scale == 0 || member.is_surplus();
             count.retiring += usize::from(leaves && instance.silence.is_none());
+            self.has_urgent |= member.is_serving && service.shutdowns.contains_key(&instance.agent);
             if !leaves && is_up(state, service, member) {
                 count.up += 1;
                 let is_due =
@@ -117,7 +121,9 @@ impl Roster {
     ) -> Option<Turn> {
         let instance = member.instance;
         let drain = view.cluster.agents.get(&instance.agent).and_then(|agent| agent.drain.as_ref());
-        let is_whole_set = drain.is_some() && self.agents.len() == 1;
+        let shutdown = service.shutdowns.get(&instance.agent).map(|own| own.since);
+        let leaving_since = drain.map(|own| own.started_at).or(shutdown);
+        let is_whole_set = leaving_since.is_some() && self.agents.len() == 1;
         if !member.is_serving && !member.is_unconfirmed {
             return None;
         }
@@ -132,10 +138,12 @@ impl Roster {
             Some(Refusal::NotNow(cause)) if instance.silence.is_none() => {
                 TurnCause::Refused(cause.clone())
             }
+            _ if shutdown.is_some() => return None,
+            _ if self.has_urgent => TurnCause::Last,
             Some(Refusal::Last) if self.has_earlier => TurnCause::Last,
             Some(_) | None => return None,
         };
-        let requests = [drain.map(|own| own.started_at), pending_move(state, service, instance)];
+        let requests = [leaving_since, pending_move(state, service, instance)];
         let requested_at = requests.into_iter().flatten().fold(service.current.at, Time::max);
         let task = instance.tasks.first()?.id.clone();
         Some(Turn { task, cause, since: self.progress_at.max(requested_at) })

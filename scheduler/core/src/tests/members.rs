@@ -19,15 +19,15 @@ use crate::testing::{Harness, definition, path, spec};
 use crate::volumes::transfers::plan_move;
 use crate::volumes::units::units;
 
-const PEERS: [&str; 3] = ["a/etcd1", "a/etcd2", "a/etcd3"];
+pub(super) const PEERS: [&str; 3] = ["a/etcd1", "a/etcd2", "a/etcd3"];
 
-fn with(mut spec: Spec, members: Members) -> Spec {
+pub(super) fn with(mut spec: Spec, members: Members) -> Spec {
     spec.lifecycle.members = Some(Box::new(members));
     spec
 }
 
 /// Returns a stateful definition whose update policy alone would stop all instances at once.
-fn store(fingerprint: u64) -> Spec {
+pub(super) fn store(fingerprint: u64) -> Spec {
     let mut spec = database(fingerprint, 100);
     spec.update.minimum_healthy_ppm = 0;
     spec
@@ -47,11 +47,11 @@ fn deploy_peers(harness: &mut Harness, fingerprint: u64, edit: impl Fn(usize, &m
     }
 }
 
-fn serving_peers(harness: &Harness) -> usize {
+pub(super) fn serving_peers(harness: &Harness) -> usize {
     PEERS.iter().map(|id| harness.serving(id)).sum()
 }
 
-fn three_peers() -> Harness {
+pub(super) fn three_peers() -> Harness {
     let mut harness = Harness::new(&[AGENT; 3]);
     deploy_peers(&mut harness, 1, |_, _| ());
     harness.run(8, |_| ());
@@ -59,7 +59,7 @@ fn three_peers() -> Harness {
     harness
 }
 
-fn running(spec: Spec, count: u32) -> Harness {
+pub(super) fn running(spec: Spec, count: u32) -> Harness {
     let mut harness = Harness::new(&[AGENT; 5]);
     harness.deploy("db", spec, Scale::Count(count));
     harness.run(3, |_| ());
@@ -72,7 +72,7 @@ fn drain(harness: &mut Harness, agent: AgentId) {
 }
 
 /// Responds to the inquiries about stops with the status for each task.
-fn answer(harness: &mut Harness, status: impl Fn(&str) -> Option<u32>) {
+pub(super) fn answer(harness: &mut Harness, status: impl Fn(&str) -> Option<u32>) {
     for (agent, order) in std::mem::take(&mut harness.host.orders) {
         if let Order::Observe { task, inquiry: Inquiry::MayStop { .. }, .. } = order {
             let observation =
@@ -82,7 +82,7 @@ fn answer(harness: &mut Harness, status: impl Fn(&str) -> Option<u32>) {
     }
 }
 
-fn asking(fingerprint: u64) -> Spec {
+pub(super) fn asking(fingerprint: u64) -> Spec {
     with(store(fingerprint), Members { may_stop: vec!["check".into()], ..Members::default() })
 }
 

@@ -47,6 +47,7 @@ mod runs;
 mod saved;
 mod score;
 mod sharing;
+mod shutdowns;
 mod stateful;
 mod supervision;
 mod takeover;

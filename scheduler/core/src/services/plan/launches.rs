@@ -168,6 +168,7 @@ impl Planner<'_> {
         (demand.pinned, demand.agents) = (launches.pinned, agents);
         demand.workload = Some(Workload::Service(self.service.id.clone()));
         demand.is_replacement = is_replacing(self.service, version);
+        demand.avoidance.excluded.extend(self.service.shutdowns.keys());
         demand.requirements = crate::placement::Requirement::of(&version.spec);
         demand.require_network(self.state, &version.spec.template);
         demand.site = site(self.state, self.view, &version.spec)

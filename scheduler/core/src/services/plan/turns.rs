@@ -27,11 +27,13 @@ impl<'a> Planner<'a> {
         waits
     }
 
-    /// Returns whether a drain was told to stop a member for which no other host has capacity.
+    /// Returns whether a member for which no other host has capacity stops anyway: at a shutdown, or if its drain says so.
     pub(super) fn is_given_up(&self, member: &Member<'a>) -> bool {
-        let drain = self.state.operations.drain_of(member.instance.agent);
+        let agent = member.instance.agent;
+        let drain = self.state.operations.drain_of(agent);
         self.is_blocked
-            && drain.is_some_and(|(_, drain)| drain.options.stops_services)
+            && (drain.is_some_and(|(_, drain)| drain.options.stops_services)
+                || self.service.shutdowns.contains_key(&agent))
             && belongs(self.state, self.service)
     }
 
