@@ -93,6 +93,7 @@ from scenarios import (
     logs,
     lost_failover,
     marathon_client,
+    member_stops,
     members,
     migration,
     module_access,
@@ -386,7 +387,7 @@ ON_REQUEST |= {"backups-files": backups_files.run, "backups-storage": backups_st
 ON_REQUEST |= {"volume-failover": volume_failover.run, "volume-failover-partitions": volume_failover.run_partitions}
 ON_REQUEST |= {"lost-failover": lost_failover.run, "volume-failover-spared": volume_failover_spared.run}
 ON_REQUEST |= {"upgrade-masters-first": upgrade_proof.run_masters_first, "upgrade-agents-first": upgrade_proof.run_agents_first}
-ON_REQUEST |= {"patroni": patroni.run, "members": members.run, "soak": soak.run}
+ON_REQUEST |= {"patroni": patroni.run, "members": members.run, "member-stops": member_stops.run, "soak": soak.run}
 ON_REQUEST |= {"uninterrupted": uninterrupted.run, "placement": placement.run, "moves": moves.run, "grpc": ingress_grpc.run}
 
 

@@ -91,7 +91,7 @@ def rows(seed: int) -> list[Row]:
         live("scaling", "autoscaling", "what-if"),
         live("placement", "placement"),
         live("moves", "moves", "retirement"),
-        live("members", "members"),
+        live("members", "members", "member-stops"),
         live("protection", "protection-long", "eviction-long", "idle-containers", "colocation-latency", "colocation-experiment"),
         live("manual", "tutorials", "guides"),
         live("applications", "compose-proof", "compose-lost-host", "second-day", "other-builders"),

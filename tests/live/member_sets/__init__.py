@@ -1,0 +1,1 @@
+"""Proves the rule for the planned stops of a member set."""
