@@ -7,13 +7,12 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use platform_state::backups::{Phase, Source};
 use platform_state::nodes::Authority;
-use scheduler_core::State;
 use scheduler_core::model::operations::{
     ImageCopies, Inventory, RetiredHost, RetirementStage, Target,
 };
 use scheduler_core::services::Command;
+use scheduler_core::volumes::transfers::has_moved;
 use statemachine::AgentId;
 use statemachine::agent::Agent;
 use statemachine::cluster::FeatureLevel;
@@ -68,15 +67,6 @@ pub struct Retirements {
     retries: BTreeMap<String, u64>,
 }
 
-/// Returns whether the latest transfer of a copy's volume has moved all its data from this agent to another.
-fn has_moved(state: &State, agent: AgentId, copy: &ReportedCopy) -> bool {
-    let latest = state.platform.backups.transfers.values().rev().find(|transfer| {
-        let mut ids = transfer.volumes.iter().filter_map(|(own, _)| own.resource.volume_id());
-        matches!(transfer.phase, Phase::Done(_)) && ids.any(|(_, id)| *id == copy.volume)
-    });
-    copy.is_left_over && latest.is_some_and(|transfer| transfer.source == Source::Agent(agent))
-}
-
 impl Retirements {
     /// Runs an order, with a pause after its previous end.
     fn run(&mut self, round: &mut Round<'_>, key: String, order: Order) -> Option<Outcome> {
@@ -96,7 +86,9 @@ impl Retirements {
         let state = round.state;
         let mut inventory = state.inventories.get(&agent.id).map_or_default(|own| (**own).clone());
         if let Some(copies) = reports.get(&agent.id) {
-            let only = copies.iter().filter(|copy| !has_moved(state, agent.id, copy));
+            let only = copies
+                .iter()
+                .filter(|copy| !(copy.is_left_over && has_moved(state, agent.id, &copy.volume)));
             inventory.copies = only.map(|copy| (copy.id.clone(), copy.name.clone())).collect();
         }
         let remover = state.operations.remover_of(agent).filter(|_| state.has_pushed_images());

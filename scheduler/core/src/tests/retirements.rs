@@ -1,12 +1,13 @@
 //! A host with the only copy of any data is removed only by a request that names that data.
 
+use platform_state::backups::{self, Phase};
 use platform_state::nodes::{self, Authority, Node, Role};
 use statemachine::{AgentId, TaskState, Time};
 
-use super::contact::disconnect;
+use super::contact::{disconnect, reconnect};
 use super::operations::{plan, run, site, submit, verdict, waits_of};
 use super::stateful::database;
-use super::transfers::add_host;
+use super::transfers::{add_host, request, restores, save, start, unit};
 use crate::Host;
 use crate::model::Scale;
 use crate::model::operations::{
@@ -16,7 +17,7 @@ use crate::model::operations::{
 use crate::operations::{Wait, check_mesos_removal};
 use crate::services::Command;
 use crate::testing::{Harness, job_spec, path};
-use crate::volumes::units::units;
+use crate::volumes::units::{Part, units};
 
 const FIRST: AgentId = AgentId(0);
 
@@ -249,4 +250,23 @@ fn a_drain_spreads_the_volumes_over_the_other_hosts() {
         .collect();
     hosts.sort_unstable();
     assert_eq!(hosts, [Some(AgentId(1)), Some(AgentId(2))]);
+}
+
+#[test]
+fn the_copy_that_a_restore_on_another_host_has_replaced_needs_its_name() {
+    let (mut harness, name) = with_data("volume");
+    let volumes = unit(&harness).parts.iter().flat_map(Part::volumes).collect();
+    save(&mut harness, "first", volumes);
+    disconnect(&mut harness, FIRST, statemachine::agent::Cause::Silent);
+    let transfer = restores(&harness, "/a").remove(0);
+    let number = start(&mut harness, transfer);
+    for phase in [Phase::Copying, Phase::Stopping, Phase::Installing, Phase::Done] {
+        let command = backups::Command::AdvanceTransfer { number, phase: phase(AgentId(1)) };
+        request(&mut harness, command).expect("the next phase");
+    }
+    reconnect(&mut harness, FIRST);
+    harness.run(3, |_| ());
+    let cause = plan(&harness, &last_drain(false, &[])).expect_err("it has later writes");
+    assert!(cause.to_string().contains("the only copy"), "{cause}");
+    plan(&harness, &last_drain(false, &[name])).expect("it is named");
 }

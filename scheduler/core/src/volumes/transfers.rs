@@ -243,6 +243,15 @@ pub(crate) fn awaited_rollback(state: &State, transfer: u64) -> Option<&Release>
     releases.find(|release| release.extractions.contains(&transfer))
 }
 
+/// Returns whether the latest transfer of the volume with this id has moved all its data from an agent to another.
+pub fn has_moved(state: &State, agent: AgentId, id: &str) -> bool {
+    let latest = state.platform.backups.transfers.values().rev().find(|transfer| {
+        matches!(transfer.phase, Phase::Done(_))
+            && transfer.volumes.iter().any(|(volume, _)| volume.id() == id)
+    });
+    latest.is_some_and(|transfer| transfer.source == Source::Agent(agent))
+}
+
 /// Returns whether any backup has a volume of a reservation.
 pub(crate) fn has_backup(state: &State, labels: &[u8]) -> bool {
     let mut saved = state.platform.backups.catalog.values().flat_map(|it| it.volumes());

@@ -9,7 +9,7 @@ use crate::model::operations::{Discarded, HostData};
 use crate::model::{Job, Run, Service, State};
 use crate::services::Rejection;
 use crate::volumes::targets::silent_agents;
-use crate::volumes::transfers::is_connected;
+use crate::volumes::transfers::{has_moved, is_connected};
 use crate::volumes::units::{Purpose, units};
 
 /// The maximum number of items that a rejection names.
@@ -52,9 +52,13 @@ pub(in crate::operations) fn only_copies(
     let parts = all.iter().flat_map(|unit| &unit.parts);
     let volumes = parts
         .filter(|part| part.purpose != Purpose::Tmpfs)
-        // A former copy counts while the owner is out of contact: its data may never have arrived there.
-        .filter(|part| part.agent.is_none_or(|it| it == agent || !is_connected(view.cluster, it)))
-        .flat_map(|part| part.volumes_on(view.cluster, agent))
+        .flat_map(|part| {
+            // A former copy has no data of its own only if a move has left it, and the owner is in contact.
+            let is_served =
+                part.agent.is_some_and(|it| it != agent && is_connected(view.cluster, it));
+            let own = part.volumes_on(view.cluster, agent).into_iter();
+            own.filter(move |volume| !(is_served && has_moved(state, agent, volume.id())))
+        })
         .map(|volume| HostData::Volume(volume.describe().into()));
     let copies = state.inventories.get(&agent).into_iter().flat_map(|known| &known.copies);
     let copies = copies.filter(|_| !crate::planted("KeptCopiesIgnored"));
