@@ -184,7 +184,8 @@ impl fmt::Display for Wait {
             Self::Files { service, number } => write!(
                 f,
                 "{service}: replica {number} has files outside its volumes, of which the agent's log names one; \
-                 move them into a volume or delete them, or lose them by repeating the command with --discard {service}"
+                 move them into a volume, set `scratch` if its next container needs none of them, \
+                 or lose them by repeating the command with --discard {service}"
             ),
             Self::Quorum => f.write_str("waits for its master to leave the quorum"),
         }
