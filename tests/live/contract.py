@@ -1,12 +1,14 @@
 """What holds for every operation: the web UI's requests make the same change, the plan is what happens, and a refusal changes nothing."""
 
+import http.client
 import json
 import re
+import threading
 import urllib.parse
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 
-from daemons import wait
+from daemons import TIMEOUT, wait
 from managed import Hosts
 
 TIMEOUT_SECONDS = 600
@@ -14,11 +16,40 @@ TIMEOUT_SECONDS = 600
 STOPS = re.compile("stop|offline|rolling update|fewer instances|is scaled")
 
 
+class Session(threading.local):
+    """A thread's connection to the leader. In a debug build, a TLS handshake costs more than most requests."""
+
+    connection: http.client.HTTPSConnection | None = None
+    # A host that loses power closes no connection, so one lasts only while the same daemons run.
+    processes: tuple = ()
+
+    def get(self, hosts: Hosts, path: str) -> tuple[int, str]:
+        processes = tuple(it.process for it in hosts)
+        if not self.connection or processes != self.processes:
+            self.connect(hosts, hosts.masters()[0].address)
+        self.processes, connection, self.connection = processes, self.connection, None
+        connection.request("GET", path, headers={"User-Agent": "mesolith-tests"})
+        response = connection.getresponse()
+        text = response.read().decode(errors="replace")
+        if response.status == 307:
+            self.connect(hosts, urllib.parse.urlsplit(response.getheader("Location")).netloc)
+        else:
+            self.connection = connection
+        return response.status, text
+
+    def connect(self, hosts: Hosts, address: str) -> None:
+        context = hosts.context(hosts.masters()[0].administrator)
+        self.connection = http.client.HTTPSConnection(address, timeout=TIMEOUT, context=context)
+
+
+SESSION = Session()
+
+
 def read(hosts: Hosts, path: str) -> dict:
     """Reads from the API, and waits for a leader. Returns nothing for an object that does not exist."""
 
     def attempt() -> list[dict]:
-        status, text = hosts.request("GET", f"/api/{path}")
+        status, text = SESSION.get(hosts, f"/api/{path}")
         return [json.loads(text)] if status == 200 else [{}] * (status == 404)
 
     return wait(path, attempt, TIMEOUT_SECONDS)[0]

@@ -1,6 +1,7 @@
 """The first process of the scenario's namespaces: python -m operations MESOLITH DIRECTORY [SEED...]"""
 
 import sys
+import time
 import traceback
 from collections import Counter
 from pathlib import Path
@@ -20,10 +21,10 @@ def main(mesolith: str, directory: Path, seeds: list[int]) -> None:
         site, failed, counts = Site(hosts, has_failover), [], Counter()
         # A drain, a lost host and the repository concern the whole cluster, so one sequence runs at a time.
         for number, steps in sequences.items():
-            project = (failover if has_failover else incidents).Sequence(site, number)
+            project, began = (failover if has_failover else incidents).Sequence(site, number), time.monotonic()
             try:
                 project.play(steps)
-                print(f"  {project.name} passes: {dict(project.counts)}", flush=True)
+                print(f"  {project.name} passes in {time.monotonic() - began:.0f} s: {dict(project.counts)}", flush=True)
             except Exception:  # noqa: BLE001 (one sequence must not end the others)
                 print(project.directory, *steps, traceback.format_exc(limit=-3), sep="\n  ", flush=True)
                 failed.append(project.name)

@@ -6,12 +6,11 @@ from pathlib import Path
 from subprocess import CompletedProcess
 
 from contract import Observation, Request, operations, verdict
-from daemons import wait
 from managed import Host
 
 from operations.generate import Step
 from operations.model import Rows
-from operations.site import TIMEOUT_SECONDS, Site
+from operations.site import Site
 
 
 class Commands:
@@ -50,7 +49,8 @@ class Commands:
 
     def plan(self, words: tuple[str, ...], as_member: bool) -> list[str] | None:
         """Returns the effects of a command, unless it is rejected. The CLI must print those that the web UI shows."""
-        result = self.site.run([*words, "--dry-run"], self.directory, None, None, as_member)
+        dry = [it for it in words if it != "--wait"]
+        result = self.site.run([*dry, "--dry-run"], self.directory, None, None, as_member)
         if not (request := self.request_of(words)):
             return result.stdout.splitlines() if result.returncode == 0 else None
         review = self.site.browser(as_member).review(request)
@@ -124,4 +124,4 @@ class Commands:
             transfers = self.site.get(f"backups?path={self.group}")["transfers"]
             return all(it["phase"] in ("done", "failed") for it in transfers) and not self.site.get("workloads/operations")["operations"]
 
-        wait("the leader's work", is_idle, TIMEOUT_SECONDS)
+        self.site.wait("the leader's work", is_idle)

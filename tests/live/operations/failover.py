@@ -3,13 +3,12 @@
 import time
 from collections import Counter
 
-from daemons import wait
 from managed import Host
 
 from operations import faults
 from operations.generate import Step
 from operations.ledger import MAX_LOSS_SECONDS, Store
-from operations.site import TIMEOUT_SECONDS, Site
+from operations.site import Site
 
 # Longer than a lease and the start of a failover.
 OUTAGE_SECONDS = 40
@@ -25,8 +24,8 @@ class Sequence:
         self.store.deploy()
         for step in steps:
             self.store.write()
-            self.site.hosts.cli("backup", "now", self.store.id, timeout=TIMEOUT_SECONDS)
-            wait("a successor", self.successor, TIMEOUT_SECONDS)
+            self.site.wait("a backup", self.back_up)
+            self.site.wait("a successor", self.successor)
             self.store.write()
             getattr(self, step.kind)(step)
             self.counts[step.kind] += 1
@@ -34,6 +33,11 @@ class Sequence:
 
     def remove(self) -> None:
         self.store.remove()
+        self.site.delete_copies(self.site.copies())
+
+    def back_up(self) -> bool:
+        """The masters may still be electing a leader."""
+        return self.store.cli("backup", "now", self.store.id, check=False) is not None
 
     def host(self, name: str | None) -> Host | None:
         return next((it for it in self.site.hosts if it.name == name), None)
@@ -50,10 +54,25 @@ class Sequence:
         before, holder = self.store.served(), self.holder()
         with faults.powered_off(self.site, holder):
             lost_at = time.time()
-            missing = set(before) - set(self.store.served())
-            assert all(lost_at - self.store.ledger.rows[row] <= MAX_LOSS_SECONDS for row in missing), f"{missing} exceed max_loss"
+            self.check_loss(before, lost_at)
             self.store.write()
+
+    def check_loss(self, before: list[str], lost_at: float) -> None:
+        missing = set(before) - set(self.store.served())
+        assert all(lost_at - self.store.ledger.rows[row] <= MAX_LOSS_SECONDS for row in missing), f"{missing} exceed max_loss"
         self.counts["rows of lost disks"] += len(missing)
+
+    def backups_fail(self, _: Step) -> None:
+        """The holder fails after it has stored no backup for longer than `max_loss`, so the service must wait for it."""
+        holder = self.holder()
+        with faults.without_repository(self.site, holder):
+            self.store.write()
+            time.sleep(MAX_LOSS_SECONDS)
+            before = self.store.write()
+        with faults.powered_off(self.site, holder):
+            lost_at = time.time()
+            time.sleep(OUTAGE_SECONDS)
+        self.check_loss(before, lost_at)
 
     def successor_fails(self, step: Step) -> None:
         """The third host takes over if the successor cannot read the repository."""

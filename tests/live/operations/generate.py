@@ -6,7 +6,7 @@ from dataclasses import dataclass
 # An expiry takes minutes, because the shortest retention is one.
 WEIGHTS = {"up": 6, "fail": 4, "scale": 2, "down": 2, "recreate": 2, "backup": 5, "expire": 1, "restore": 5, "undo": 2, "file": 1,
            "rollback": 6, "drain": 2, "relocate": 2, "lose": 2, "refuse": 2, "race": 3, "reboot": 2, "cut": 1, "revert": 1, "retire": 1}
-FAILOVER_WEIGHTS = {"lose": 1, "shut_down": 1, "cut": 1, "successor_fails": 1}
+FAILOVER_WEIGHTS = {"lose": 1, "shut_down": 1, "cut": 1, "successor_fails": 1, "backups_fail": 1}
 # The ways to define a service with data, apart from the project's named volumes.
 FORMATS = ("run", "marathon", "anonymous", "image")
 # A follower is a client that has submitted its operation.
@@ -68,6 +68,6 @@ SAMPLES = [
         Step("race"),
     ],
     [Step("backup"), Step("recreate", uses_ui=True), Step("backup"), Step("restore", victim="follower"), Step("undo"), Step("relocate"),
-     Step("file"), Step("down", victim="follower")],
+     Step("file"), Step("down", victim="follower"), Step("sabotage")],
     [Step("backup", victim="master", moment=0.3), Step("drain", victim="agent", moment=0.4), Step("lose"), Step("refuse"), Step("reboot")],
 ]

@@ -2,20 +2,20 @@
 
 import contextlib
 import json
+import re
 import shutil
 import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from unittest import TestCase
 
 from contract import Request, operations, verdict
-from daemons import wait
 from soak.machines import power_off
 from tenants.team import RESOURCES
 
 from operations import faults
 from operations.generate import Step
 from operations.play import Project
-from operations.site import TIMEOUT_SECONDS
 
 # Longer than a service needs to start after a boot.
 WAITING_SECONDS = 15
@@ -92,7 +92,7 @@ class Sequence(Project):
     def cut(self, step: Step) -> None:
         host = self.owner()
         with faults.broken_link(self.site, host, self.site.master):
-            wait("the disconnection", lambda: not self.site.hosts.nodes()[host.name]["agent"], TIMEOUT_SECONDS)
+            self.site.wait("the disconnection", lambda: host.name not in self.site.connected())
             time.sleep(step.moment * 10)
 
     def revert(self, _: Step) -> None:
@@ -108,15 +108,42 @@ class Sequence(Project):
             shown = self.site.hosts.cli("service", "show", f"{self.group}/db")
             assert "older copy" in shown, shown
 
+    def sabotage(self, _: Step) -> None:
+        """Checks that the ledgers detect a row that is gone from a copy, a copy that is not listed, and an emptied volume."""
+        self.backup(None)
+        self.write()
+        row = self.model.rows[-1]
+        self.restore(Step("restore"))
+        self.ledger.check(self.model.rows)
+        copies = [it for it in self.site.copies(f"{self.group}/log") if row in self.ledger.rows_in([it])]
+        texts = {file: file.read_text() for it in copies for file in self.ledger.files(it)}
+        for file, text in texts.items():
+            file.write_text(text.replace(f"{row}\n", ""))
+        assert self.ledger.missing(self.model.rows) == {row}
+        for file, text in texts.items():
+            file.write_text(text)
+        self.site.delete_copies(copies)
+        missing = self.ledger.missing(self.model.rows)
+        assert row in missing, missing
+        self.ledger.delete(missing)
+        self.model.replaced = None
+        for store in self.stores:
+            store.execute(": >/data/rows")
+            with TestCase().assertRaisesRegex(AssertionError, "has lost"):
+                store.check()
+            store.ledger.rows.clear()
+
     def retire(self, _: Step) -> None:
-        """Removes the volumes' host with its disk, unless that is refused, and adds an empty one."""
-        host, site = self.owner(), self.site
-        result = self.run(None, "agent", "drain", host.name, "--mark-gone", "--wait", as_member=False)
-        self.settle()
-        if result.returncode != 0:
+        """Removes the volumes' host with its disk, and adds an empty one. Only kept copies may have to be given up for that."""
+        host, site, named = self.owner(), self.site, set()
+        drain = ["agent", "drain", host.name, "--mark-gone", "--wait"]
+        if (result := self.run(None, *drain, as_member=False)).returncode != 0:
+            names = re.findall(r"--discard '([^']+)'", result.stdout)
+            copies = [it for it in site.copies() if it["id"] in names]
+            assert names and len(copies) == len(names), result
             self.counts["refusals"] += 1
-            site.hosts.cli("agent", "reactivate", host.name, check=False)
-            return
+            named = self.ledger.rows_in(copies)
+            self.insist(None, *drain, *(f"--discard={it}" for it in names), as_member=False)
         with contextlib.suppress(FileNotFoundError):
             power_off(host)
         site.hosts.cli("node", "remove", host.name)
@@ -125,4 +152,5 @@ class Sequence(Project):
         host.assign_boot_id()
         host.join(site.hosts.token(), RESOURCES)
         site.wait_connected()
+        self.ledger.delete(named & self.ledger.missing(self.model.rows))
         self.model.replaced, self.is_plain = None, False

@@ -16,10 +16,10 @@ MAX_LOSS_SECONDS = 120
 
 @dataclass
 class Ledger:
-    """The writes to the volumes under a path. Every row is unique in the cluster."""
+    """The writes to some volumes, each of which gets every row. Every row is unique in the cluster."""
 
     site: Site
-    path: str
+    volumes: list[str]
     # The time of each acknowledgement.
     rows: dict[str, float] = field(default_factory=dict)
 
@@ -27,25 +27,27 @@ class Ledger:
         self.rows[row] = time.time()
 
     def delete(self, rows: Collection[str]) -> None:
-        """Notes that a request has named the volume or the file with these rows."""
+        """Notes that a request has named the volume or the copy with these rows."""
         self.rows = {row: at for row, at in self.rows.items() if row not in rows}
 
-    def kept(self) -> set[str]:
-        """Returns the rows in the copies that `backup copies` lists."""
-        hosts = {it["host"] for it in self.site.get(f"backups/copies?path={self.path}")["copies"] if not it["isDeleting"]}
-        roots = [host.work_dir / "agent/volumes" for host in self.site.hosts if host.name in hosts]
-        places = [root / it for root in roots for it in (".replaced", ".conflicts")]
-        return {row for place in places for file in place.rglob("rows") for row in file.read_text().split()}
+    def files(self, copy: dict) -> list[Path]:
+        """Returns the files with rows in a copy that `backup copies` lists."""
+        return list((self.site.hosts.directory / copy["host"] / "agent/volumes").glob(f".*/{copy['id']}/**/rows"))
+
+    def rows_in(self, copies: list[dict]) -> set[str]:
+        return {row for copy in copies for file in self.files(copy) for row in file.read_text().split()}
 
     def missing(self, served: Collection[str]) -> set[str]:
+        """Returns the rows that are not served, and that any of the volumes has in none of its listed copies."""
         unserved = self.rows.keys() - set(served)
-        return unserved and unserved - self.kept()
+        copies = self.site.copies() if unserved else []
+        return {row for volume in self.volumes for row in unserved - self.rows_in([it for it in copies if it["volume"] == volume])}
 
     def check(self, served: Collection[str]) -> None:
         """An agent reports a copy a moment after it has set it aside."""
         deadline = time.monotonic() + 60
         while missing := self.missing(served):
-            assert time.monotonic() < deadline, f"{self.path} neither serves {sorted(missing)}, nor has them in a listed copy"
+            assert time.monotonic() < deadline, f"{sorted(missing)} are neither served nor in listed copies of {self.volumes}"
             time.sleep(1)
 
 
@@ -58,7 +60,7 @@ class Store:
         self.directory.mkdir(parents=True)
         self.is_compose = form in ("anonymous", "failover")
         self.id = f"/team/{self.name}{'/db' * self.is_compose}"
-        self.ledger = Ledger(site, "/team")
+        self.ledger = Ledger(site, [f"/team/{self.name}/data"])
 
     def cli(self, *words: str, check: bool = True) -> str | None:
         result = self.site.run(list(words), self.directory, None, None)

@@ -31,7 +31,8 @@ class Project(Commands):
     def __init__(self, site: Site, number: int) -> None:
         super().__init__(site, f"shop{number}")
         self.port, self.model, self.codes, self.writes = FIRST_PORT + 2 * (number % 5000), Model(), 0, 0
-        self.ledger, self.stores = Ledger(site, self.group), [Store(site, self.name, form) for form in formats(number)]
+        self.ledger = Ledger(site, [f"{self.group}/data", f"{self.group}/log"])
+        self.stores = [Store(site, self.name, form) for form in formats(number)]
         # Whether the product must accept a rollback that the model has a result for. Otherwise it may ask.
         self.is_plain = False
 
@@ -57,6 +58,7 @@ class Project(Commands):
         self.compose(None, "down", "--volumes")
         for store in self.stores:
             store.remove()
+        self.site.delete_copies(self.site.copies())
 
     def define(self, is_bad: bool = False, rolls_back: bool = False) -> int:
         self.codes += 1
@@ -120,7 +122,7 @@ class Project(Commands):
         row, began = f"{self.name}-{self.writes}", time.time()
         # The container answers on its port a moment before the leader lists it as running.
         script = f"for it in /data/rows /log/rows; do grep -qx {row} $it || echo {row} >>$it; done 2>/dev/null"
-        wait("the write", lambda: self.compose(None, "exec", "-T", "db", "sh", "-c", script).returncode == 0, TIMEOUT_SECONDS)
+        self.site.wait("the write", lambda: self.compose(None, "exec", "-T", "db", "sh", "-c", script).returncode == 0)
         self.model.change((*self.model.rows, row), began)
         self.ledger.acknowledge(row)
 
@@ -251,7 +253,6 @@ class Project(Commands):
         began = time.time()
         for path in ("/data/rows", "/log/rows"):
             self.insist(step, "compose", "--namespace=team", "restore", f"--path=db:{path}", f"--at={at}")
-        self.ledger.delete(set(self.model.rows) - set(rows))
         self.model.change(rows, began)
 
     def expire(self, step: Step) -> None:
@@ -259,7 +260,7 @@ class Project(Commands):
         old, enable = {it["snapshot"] for it in self.backups()}, ["backup", "enable", str(self.site.repository)]
         self.insist(step, *enable, "--every=1mins", "--keep=1mins", as_member=False)
         try:
-            wait("the expiry", lambda: old - {it["snapshot"] for it in self.backups()}, TIMEOUT_SECONDS)
+            self.site.wait("the expiry", lambda: old - {it["snapshot"] for it in self.backups()})
         finally:
             self.insist(None, *enable, "--every=1days", "--keep=14days", as_member=False)
         self.is_plain = False

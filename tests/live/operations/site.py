@@ -8,10 +8,11 @@ import signal
 import subprocess
 import time
 from collections import defaultdict
+from collections.abc import Callable
 from pathlib import Path
 
 from cluster import reap
-from contract import Browser, operations, read, verdict
+from contract import SESSION, Browser, operations, read, verdict
 from daemons import wait
 from data_loss.keys import cheapen_keys, passwords
 from managed import Host, Hosts
@@ -19,7 +20,7 @@ from tenants.team import start_team
 
 from operations.generate import Step
 
-TIMEOUT_SECONDS = 600
+TIMEOUT_SECONDS = 300
 FIRST_DURATION_SECONDS = 4
 
 
@@ -59,7 +60,14 @@ class Site:
         return Browser(self.hosts, self.member["MESOLITH_TOKEN"] if as_member else None)
 
     def agent_id(self, host: str) -> str:
-        return self.hosts.nodes()[host]["agent"]
+        return self.wait("the agent", lambda: self.connected().get(host))
+
+    def copies(self, path: str = "/team") -> list[dict]:
+        return [it for it in self.get(f"backups/copies?path={path}")["copies"] if not it["isDeleting"]]
+
+    def delete_copies(self, copies: list[dict]) -> None:
+        if copies:
+            self.hosts.cli("backup", "delete-copy", *(it["id"] for it in copies), check=False)
 
     def started_since(self, known: list[dict]) -> str | None:
         """Returns the id of the newest operation, unless an earlier list has it."""
@@ -111,11 +119,18 @@ class Site:
         """Waits until the master serves, and exactly the running agents are connected."""
 
         def is_current() -> bool:
-            listed = self.hosts.cli("node", "list", "--json", check=False)
-            nodes = json.loads(listed.stdout)["nodes"] if listed.returncode == 0 else []
-            return {it["name"] for it in nodes if it["agent"]} == {it.name for it in self.hosts if it.process}
+            return self.connected().keys() == {it.name for it in self.hosts if it.process}
 
-        wait("the agents", is_current, TIMEOUT_SECONDS)
+        self.wait("the agents", is_current)
+
+    def connected(self) -> dict[str, str]:
+        """Returns the ids of the connected agents by their hosts' names."""
+        status, text = SESSION.get(self.hosts, "/nodes")
+        return {it["name"]: it["agent"] for it in json.loads(text)["nodes"] if it["agent"]} if status == 200 else {}
+
+    def wait[T](self, what: str, condition: Callable[[], T]) -> T:
+        """Polls twice a second for a state that takes seconds to reach."""
+        return wait(what, lambda: condition() or time.sleep(0.4), TIMEOUT_SECONDS)
 
     def restic(self, *words: str) -> str:
         """Reads the repository of the volumes without Mesolith."""
