@@ -6,11 +6,12 @@ use scheduler_core::testing::{Harness, fail_tasks};
 use statemachine::adoption::AdmitAgent;
 use statemachine::agent::TaskReport;
 use statemachine::{AgentId, EventNumber, TaskId, TaskState, Time};
-use task_lease::{Duties, Keeper, Orders, Renewal, Report};
+use task_lease::{Duties, Keeper, Orders, Report};
 use task_preparation::Policy;
 use task_preparation::replica::CAPABILITY;
 
 use super::ledger::{Content, Ledger};
+use super::network::Request;
 use crate::invariants::Violation;
 use crate::rng::Rng;
 
@@ -51,6 +52,13 @@ pub(super) struct Host {
     pub(super) reports: VecDeque<(u64, Report)>,
     /// The last event whose directives it has received.
     position: u64,
+}
+
+fn store_duties(keeper: &mut Keeper, orders: &Orders, stored: &mut Duties, now_ms: u64) {
+    if let Some(duties) = keeper.next_duties(orders) {
+        stored.clone_from(&duties);
+        keeper.adopt(duties, now_ms);
+    }
 }
 
 impl Host {
@@ -114,13 +122,13 @@ impl Host {
         Ok(())
     }
 
-    /// Runs the agent's loop for leases. Returns its requests to successors, and its report.
+    /// Runs the agent's loop for leases. Returns its requests to other agents, and its report.
     pub(super) fn run_agent(
         &mut self,
         (name, tick): (&str, u64),
         ledger: &mut Ledger,
         rng: &mut Rng,
-    ) -> (Vec<Renewal>, Report) {
+    ) -> (Vec<Request>, Report) {
         let (now_ms, is_writing) = (self.clock_ms, self.is_writing());
         let keeper = self.keeper.get_or_insert_with(|| {
             Keeper::new(self.duties.clone(), |_| self.deadline_ms, rng.next_u64(), now_ms)
@@ -128,19 +136,19 @@ impl Host {
         while self.orders.front().is_some_and(|(due, _)| *due <= tick) {
             let orders = self.orders.pop_front().map_or_default(|(_, orders)| orders);
             keeper.follow(&orders);
-            if let Some(duties) = keeper.next_duties(&orders) {
-                self.duties = duties.clone();
-                keeper.adopt(duties, now_ms);
-            }
+            store_duties(keeper, &orders, &mut self.duties, now_ms);
         }
-        let renewals = keeper.renew(now_ms);
+        // A departure changes the duties without an order.
+        store_duties(keeper, &Orders::default(), &mut self.duties, now_ms);
+        let mut requests: Vec<_> = keeper.renew(now_ms).into_iter().map(Request::Renewal).collect();
+        requests.extend(keeper.relay(now_ms).into_iter().map(Request::Relay));
         self.deadline_ms = keeper.deadlines().get(name).copied().unwrap_or(0);
         let report = keeper.report(now_ms, |_| is_writing);
         for (_, runs) in self.tasks.iter_mut().filter(|(_, runs)| !runs) {
             *runs = now_ms < self.deadline_ms;
             ledger.starts += usize::from(*runs);
         }
-        (renewals, report)
+        (requests, report)
     }
 
     pub(super) fn register(&mut self, harness: &mut Harness) {

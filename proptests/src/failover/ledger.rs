@@ -15,6 +15,7 @@ pub(super) const LOSS: &str = "a failover loses at most the maximum";
 pub(super) const REPORTED: &str = "the reported period has all lost writes";
 pub(super) const RETAINED: &str = "a copy with lost writes does not expire";
 pub(super) const SPARED: &str = "an outage of the masters or an agent's restart stops no writer";
+pub(super) const WHOLE: &str = "a reachable holder or an orderly shutdown loses no write";
 pub(super) const PROMPT: &str = "a successor takes over in time";
 pub(super) const EXPLAINED: &str = "a condition shows that a service would wait";
 pub(super) const SETTLED: &str = "the service ends with one writer";

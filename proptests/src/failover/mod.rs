@@ -5,19 +5,20 @@
 
 mod host;
 mod ledger;
+mod network;
 mod scenarios;
 mod site;
 mod workload;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use self::ledger::{LOSS, REPORTED, RETAINED, SAVED, SPARED};
+use self::ledger::{LOSS, REPORTED, RETAINED, SAVED, SPARED, WHOLE};
 use self::site::Site;
 use crate::invariants::require;
 pub use crate::volumes::Outcome;
 
 /// The planted bugs, each with the invariant that must detect it.
-pub const BUGS: [(&str, &str); 8] = [
+pub const BUGS: [(&str, &str); 10] = [
     ("SuccessorNotAwaited", REPORTED),
     ("FormerLeaderIgnored", REPORTED),
     ("LostLeaseTrusted", SPARED),
@@ -26,6 +27,8 @@ pub const BUGS: [(&str, &str); 8] = [
     ("OutdatedCopyStarted", SPARED),
     ("OutdatedCopySaved", SAVED),
     ("EndedWriterIgnored", SAVED),
+    ("RelaysOmitted", WHOLE),
+    ("DepartureIgnored", WHOLE),
 ];
 
 /// Runs a seed, optionally with a planted bug. The seed also selects the scenario.

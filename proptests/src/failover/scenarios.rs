@@ -5,9 +5,10 @@ use platform_state::conditions::Code;
 use platform_state::failover::Phase;
 use scheduler_core::{Host as _, services};
 use statemachine::AgentId;
+use task_lease::Keeper;
 
 use super::host::Fault;
-use super::ledger::{EXPLAINED, PROMPT, SETTLED, SPARED};
+use super::ledger::{EXPLAINED, PROMPT, SETTLED, SPARED, WHOLE};
 use super::site::{Site, TICK_MS};
 use super::workload::{MAX_LOSS_MS, SERVICE};
 use crate::invariants::{Violation, require};
@@ -16,6 +17,8 @@ use crate::invariants::{Violation, require};
 const TAKEOVER_SECONDS: u64 = 32;
 /// The time within which the service is protected again once the faults have ended.
 const SETTLE_SECONDS: u64 = 150;
+/// The longest time for which an agent delays its host's shutdown.
+const DEPARTURE_SECONDS: u64 = 15;
 const FAULTS: [Fault; 6] = [
     Fault::Off,
     Fault::Suspended,
@@ -34,6 +37,7 @@ pub(super) fn run(site: &mut Site, seed: u64) -> Result<(), Violation> {
         1 => lose_host(site),
         2 => lose_host_without_backup(site),
         3 => restore_masters(site, seed % 32 >= 24),
+        4 => break_links(site).and_then(|()| reboot_in_order(site)),
         _ => disturb(site),
     }?;
     settle(site)
@@ -61,7 +65,7 @@ fn blockage(site: &Site) -> Option<String> {
 fn settle(site: &mut Site) -> Result<(), Violation> {
     site.note(format_args!("all faults end"));
     site.hosts.iter_mut().for_each(|host| host.faults.clear());
-    (site.lateness, site.are_backups_failing) = (0, false);
+    (site.network.lateness, site.network.broken_link, site.are_backups_failing) = (0, None, false);
     if !site.has_leader() {
         site.start_masters(None);
     }
@@ -109,6 +113,57 @@ fn maintain(site: &mut Site) -> Result<(), Violation> {
         site.pass(15)?;
     }
     require(site.ledger.starts == 1 && site.ledger.restores == 0, SPARED, String::new)
+}
+
+/// Leaves the holder one path to the leader: a direct one, its successor, or a relay.
+fn break_links(site: &mut Site) -> Result<(), Violation> {
+    let [holder, successor] = roles(site);
+    if site.rng.chance(750) {
+        site.network.broken_link = site.rng.chance(700).then_some([holder, successor]);
+        set(site, holder, &[Fault::CutFromMasters]);
+    } else {
+        set(site, holder, &[Fault::CutFromAgents]);
+    }
+    let seconds = site.rng.between(TAKEOVER_SECONDS, 2 * MAX_LOSS_MS / 1000);
+    site.pass(seconds)?;
+    settle(site)?;
+    require(site.ledger.restores == 0, WHOLE, String::new)?;
+    require(site.ledger.starts == 1, SPARED, String::new)
+}
+
+/// Lets a host's agent announce a shutdown, and then switches the host off.
+fn shut_down(site: &mut Site, host: usize) -> Result<(), Violation> {
+    site.note(format_args!("host {host} shuts down"));
+    if site.hosts[host].is_agent_running() {
+        site.hosts[host].keeper.iter_mut().for_each(Keeper::leave);
+    }
+    for _ in 0..DEPARTURE_SECONDS {
+        site.pass(1)?;
+        if site.hosts[host].keeper.as_ref().is_none_or(Keeper::has_left) {
+            break;
+        }
+    }
+    set(site, host, &[Fault::Off]);
+    site.tick()
+}
+
+/// Shuts the holder down, possibly without a leader, or before or after its successor, which then boots first.
+fn reboot_in_order(site: &mut Site) -> Result<(), Violation> {
+    let [holder, successor] = roles(site);
+    let order = [&[holder][..], &[holder, successor], &[successor, holder]];
+    if site.rng.chance(500) {
+        site.stop_masters();
+    }
+    for host in order[site.rng.below(3) as usize] {
+        shut_down(site, *host)?;
+    }
+    if !site.has_leader() {
+        site.start_masters(None);
+    }
+    set(site, successor, &[]);
+    site.pass(2 * TAKEOVER_SECONDS)?;
+    settle(site)?;
+    require(site.ledger.restores == 0, WHOLE, String::new)
 }
 
 /// Loses the holder, possibly together with the leader. Nothing fails back when it returns.
@@ -179,14 +234,19 @@ fn restore_masters(site: &mut Site, is_rebooted: bool) -> Result<(), Violation> 
 
 /// Combines all faults, mostly on the holder and its successor.
 fn disturb(site: &mut Site) -> Result<(), Violation> {
-    site.lateness = *site.rng.pick(&[0, 0, 5, 50]).unwrap_or(&0);
+    site.network.lateness = *site.rng.pick(&[0, 0, 5, 50]).unwrap_or(&0);
     for _ in 0..12 {
         let ([holder, successor], any) = (roles(site), site.rng.below(site.hosts.len() as u64));
         let host = *site.rng.pick(&[holder, holder, holder, successor, any as usize]).unwrap_or(&0);
         let mut faults = site.hosts[host].faults.clone();
-        match site.rng.below(10) {
+        match site.rng.below(12) {
             0..=2 => site.hosts.iter_mut().for_each(|host| host.faults.clear()),
             3 => site.are_backups_failing = !site.are_backups_failing,
+            10 => {
+                site.network.broken_link = Some([holder, successor]);
+                set(site, holder, &[Fault::CutFromMasters]);
+            }
+            11 => shut_down(site, host)?,
             pick => {
                 faults.extend(site.rng.pick(&FAULTS[if pick < 7 { 4.. } else { 0.. }]));
                 set(site, host, &faults);

@@ -16,10 +16,11 @@ use scheduler_core::{Host as _, State, services};
 use statemachine::AgentId;
 use statemachine::agent::{Cause, Disconnect};
 use statemachine::resources::Resource;
-use task_lease::{Renewal, Report};
+use task_lease::Report;
 
 use super::host::{Fault, Host};
 use super::ledger::{Ledger, RETAINED};
+use super::network::Network;
 use super::workload;
 use crate::invariants::{Violation, require};
 use crate::rng::Rng;
@@ -35,26 +36,16 @@ struct Leader {
     reports: BTreeMap<AgentId, Report>,
 }
 
-/// A holder's request, or its grant.
-struct Packet {
-    due: u64,
-    holder: usize,
-    renewal: Renewal,
-    is_granted: bool,
-}
-
 pub(super) struct Site {
     pub(super) harness: Harness,
     /// `None` while the masters are down.
     leader: Option<Leader>,
     pub(super) hosts: Vec<Host>,
-    packets: Vec<Packet>,
+    pub(super) network: Network,
     pub(super) lease: String,
     pub(super) ledger: Ledger,
     pub(super) rng: Rng,
     ticks: u64,
-    /// The chance in a thousand that a message takes up to half a minute.
-    pub(super) lateness: u64,
     pub(super) are_backups_failing: bool,
 }
 
@@ -116,12 +107,11 @@ impl Site {
             harness,
             leader: Some(Leader::default()),
             hosts,
-            packets: Vec::new(),
+            network: Network::default(),
             lease,
             ledger: Ledger::default(),
             rng,
             ticks: 0,
-            lateness: 0,
             are_backups_failing: false,
         }
     }
@@ -163,7 +153,7 @@ impl Site {
 
     /// Returns the tick at which a message arrives.
     fn arrival(&mut self) -> u64 {
-        self.ticks + if self.rng.chance(self.lateness) { self.rng.below(60) } else { 0 }
+        self.network.arrival(self.ticks, &mut self.rng)
     }
 
     pub(super) fn tick(&mut self) -> Result<(), Violation> {
@@ -183,7 +173,7 @@ impl Site {
                 self.run_agent(number);
             }
         }
-        self.deliver_packets();
+        self.network.deliver(&mut self.hosts, self.ticks, &mut self.rng);
         self.back_up()?;
         self.test_successor();
         self.transfer()?;
@@ -218,44 +208,15 @@ impl Site {
 
     fn run_agent(&mut self, number: usize) {
         let host = &mut self.hosts[number];
-        let (renewals, report) =
+        let (requests, report) =
             host.run_agent((&self.lease, self.ticks), &mut self.ledger, &mut self.rng);
         if is_reachable(host) && self.leader.is_some() {
             let due = self.arrival();
             self.hosts[number].reports.push_back((due, report));
         }
-        for renewal in renewals {
+        for request in requests {
             let due = self.arrival();
-            self.packets.push(Packet { due, holder: number, renewal, is_granted: false });
-        }
-    }
-
-    fn deliver_packets(&mut self) {
-        let (due, later): (Vec<_>, _) = std::mem::take(&mut self.packets)
-            .into_iter()
-            .partition(|it: &Packet| it.due <= self.ticks);
-        self.packets = later;
-        for packet in due {
-            let Renewal { successor, name, epoch, ticket, .. } = &packet.renewal;
-            let is_successor = |host: &Host| successor.hostname == format!("host{}", host.number);
-            let Some(successor) = self.hosts.iter().position(is_successor) else { continue };
-            if [packet.holder, successor]
-                .iter()
-                .any(|it| self.hosts[*it].has(&[Fault::CutFromAgents]))
-            {
-                continue;
-            }
-            let due = self.arrival();
-            let host = &mut self.hosts[if packet.is_granted { packet.holder } else { successor }];
-            let (now_ms, is_running) = (host.clock_ms, host.is_agent_running());
-            let Some(keeper) = &mut host.keeper else { continue };
-            if !is_running {
-                self.packets.push(packet);
-            } else if packet.is_granted {
-                keeper.accept(&packet.renewal);
-            } else if keeper.grant(name, *epoch, ticket, now_ms) {
-                self.packets.push(Packet { due, is_granted: true, ..packet });
-            }
+            self.network.send(number, request, due);
         }
     }
 

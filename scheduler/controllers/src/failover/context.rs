@@ -46,6 +46,7 @@ impl<'a> Context<'_, 'a> {
     pub(super) fn reports_departure(&self, agent: AgentId, name: &str) -> bool {
         let report = self.reports.agents.get(&agent);
         report.is_some_and(|report| report.departures.iter().any(|own| own == name))
+            && !crate::planted("DepartureIgnored")
     }
 
     /// Returns an agent's address. That of a removed one is empty.

@@ -12,7 +12,7 @@ const RELAYS_MAX: usize = 3;
 pub(super) fn order(context: &mut Context<'_, '_>, name: &str, lease: &Lease) -> Option<()> {
     (context.contacts.quiet_ms(lease.holder, context.round.uptime_ms) >= RESPONSE_MS)
         .then_some(())?;
-    let reports = &context.reports.agents;
+    let reports = (!crate::planted("RelaysOmitted")).then_some(&context.reports.agents)?;
     let guaranteed = || reports.get(&lease.successor?)?.tickets.get(name).map(String::as_str);
     let ticket = context.contacts.ticket(lease.holder).or_else(guaranteed)?;
     let holder = context.peer(lease.holder);
