@@ -2,6 +2,7 @@
 
 import json
 import random
+import re
 import uuid
 from pathlib import Path
 
@@ -9,6 +10,8 @@ from builtin import User, http, user_of
 from client import Client, Ledger, scalar
 from cluster import is_running
 from daemons import wait
+
+from .volume_archives import copies
 
 ROLE = "live"
 
@@ -46,17 +49,25 @@ def run(mesolith: str, rng: random.Random) -> None:
 
 
 def check_management(user: User, marathon: Marathon) -> None:
-    """Restarts reuse both adopted volumes, and a new instance gets a new one."""
+    """Restarts reuse both adopted volumes, and a new instance gets a new one. Each leaves a kept copy."""
     user.run("service", "restart", "db")
     user.run("service", "scale", "db", "3")
     wait("every start", lambda: starts(user) == [1, 2, 2])
     status, body = http(f"{address(user)}/v2/tasks/delete", "POST", {"ids": [marathon.legacy_task]}, **{"Content-Type": "application/json"})
     assert status == 200, body
     user.run("service", "restart", "prod/web")
+    wait("the records", lambda: all(it.get("generation") for it in json.loads(user.run("service", "volumes", "db", "--json").stdout)))
     for name in ("prod/web", "pod", "db"):
-        user.run("service", "remove", name, "--destroy-volumes")
+        named = re.findall(r"as the copy (\w+)", user.run("service", "remove", name, "--destroy-volumes").stderr)
     wait("all tasks to end", lambda: not any(map(is_running, marathon.pids())))
     wait("the reservations to end", lambda: not agents(user)[0]["reserved_resources"])
+    wait("the kept copies", lambda: sorted(it["volume"] for it in copies(user).values()) == [f"/db/data#{it}" for it in range(3)])
+    assert sorted(named) == sorted(copies(user)), named
+    user.apply([marathon.definition("db") | {"instances": 1}])
+    wait("the new volume", lambda: starts(user) == [1])
+    [first] = [name for name, it in copies(user).items() if it["volume"] == "/db/data#0"]
+    user.run("backup", "restore-copy", first)
+    wait("a start on the adopted data", lambda: starts(user) == [3])
 
 
 def starts(user: User) -> list[int]:
