@@ -163,9 +163,17 @@ impl WaitFlags {
                 (progress_at, best) = (Instant::now(), best.max(reached));
             } else if progress_at.elapsed() >= self.timeout {
                 let verb = if self.is_for_project { "compose" } else { "service" };
-                say(&format!(
-                    "deployment {id} makes no progress, and keeps running; undo it with `mesolith {verb} rollback`"
-                ));
+                let turn = pending.first().filter(|_| is_blocked);
+                say(
+                    &match turn.and_then(|service| Some((&service.id, service.reason.as_ref()?))) {
+                        Some((service, reason)) => {
+                            format!("deployment {id} continues once {service} may stop: {reason}")
+                        }
+                        None => format!(
+                            "deployment {id} makes no progress, and keeps running; undo it with `mesolith {verb} rollback`"
+                        ),
+                    },
+                );
                 return Ok(End::TimedOut);
             }
             let pause = POLL_INTERVAL * (1 + pending.len().min(1000) as u32 / 50);
