@@ -6,6 +6,7 @@ from pathlib import Path
 
 from cluster import is_running, kill
 from daemons import wait
+from data_loss.site import Site
 from managed import Host, Hosts
 from soak.machines import power_off, power_on
 
@@ -14,6 +15,13 @@ STOP = "mesolith agent stop-containers"
 # The units' `TimeoutStopSec`.
 STOP_SECONDS = 90
 FORCED = "cannot stop the members of sets in turn: "
+
+
+def start_site(hosts: Hosts) -> Site:
+    """Creates a cluster whose hosts can shut down, with three masters that tolerate a busy machine."""
+    hosts.environment |= {"MESOLITH_RAFT_ELECTION_TIMEOUT": "5secs", "MESOLITH_RAFT_HEARTBEAT_INTERVAL": "250ms"}
+    emulate_systemd(hosts)
+    return Site(hosts, hosts.all, masters=3)
 
 
 def emulate_systemd(hosts: Hosts) -> None:

@@ -15,7 +15,7 @@ from daemons import wait
 from data_loss.site import Site, hosts_with
 from docker_run.images import build_layer, save
 from managed import Host, ip
-from member_sets.shutdown import boot, emulate_systemd, shut_down
+from member_sets.shutdown import boot, shut_down, start_site
 
 SERVICE = "team/store/db"
 # Longer than a lease and the wait for its expiry.
@@ -34,8 +34,7 @@ MAY_STOP = "test ! -e /data/hang || sleep 600"
 def run(mesolith: str, _: Random) -> None:
     with hosts_with(mesolith, 4) as hosts:
         save(hosts.registry, "box", {"Env": ["PATH=/bin"]}, build_layer())
-        emulate_systemd(hosts)
-        site = Site(hosts, hosts.all, masters=3)
+        site = start_site(hosts)
         (hosts.directory / "store").mkdir()
         for check in check_job_name, check_permanence, check_turns, check_hanging_command, check_failover, check_reset:
             site.step(check.__name__)
@@ -78,8 +77,9 @@ def await_members(site: Site) -> None:
 
 
 def check_job_name(site: Site) -> None:
+    """The name resolves once the leader has the task's address."""
     script = """own=$(ip -o -4 address show eth0 | awk '{sub("/.*", "", $4); print $4}'); echo "host $(hostname) $own"
-        nslookup -type=a $(hostname).group.internal; nslookup $own"""
+        for attempt in $(seq 60); do nslookup -type=a $(hostname).group.internal && exec nslookup $own; sleep 1; done; exit 1"""
     output = site.member("job", "run", "team.names", "--image=box", "--mem=32", "--retries=0", "--", script)
     [(name, address)] = [line.split()[-2:] for line in output.splitlines() if "host " in line]
     assert f"Address: {address}\n" in output and f"name = {name}.team.cluster.internal" in output, output

@@ -8,11 +8,11 @@ import os
 from random import Random
 
 from daemons import wait
-from data_loss.site import Site, hosts_with
+from data_loss.site import hosts_with
 from member_sets import pauses
 from member_sets.client import Client
 from member_sets.sequence import Sequence, generate
-from member_sets.shutdown import emulate_systemd
+from member_sets.shutdown import start_site
 from member_sets.store import Store
 
 SIZES = [int(it) for it in os.environ.get("MEMBERS", "3,5").split(",")]
@@ -24,8 +24,7 @@ ROUNDS = int(os.environ.get("MEMBERS_ROUNDS", "3"))
 def run(mesolith: str, random: Random) -> None:
     for size in SIZES:
         with hosts_with(mesolith, size + 1, "etcd") as hosts:
-            emulate_systemd(hosts)
-            prove(Store(Site(hosts, hosts.all, masters=3), size), random)
+            prove(Store(start_site(hosts), size), random)
 
 
 def prove(store: Store, random: Random) -> None:
