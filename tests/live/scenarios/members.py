@@ -1,10 +1,11 @@
 """The manual's etcd keeps its quorum and every acknowledged write through generated sequences.
 
 `MEMBERS` selects the sizes of the set, `MEMBERS_SEQUENCES` the sequences for each size, `MEMBERS_WITHOUT` steps to leave out,
-and `MEMBERS_ROUNDS` the rounds in which the pauses of writes are measured.
+and `MEMBERS_ROUNDS` the rounds in which the pauses of writes are measured. After `MEMBERS_SECONDS`, a cluster starts no sequence.
 """
 
 import os
+import time
 from random import Random
 
 from daemons import wait
@@ -19,6 +20,7 @@ SIZES = [int(it) for it in os.environ.get("MEMBERS", "3,5").split(",")]
 SEQUENCES = int(os.environ.get("MEMBERS_SEQUENCES", "10"))
 EXCLUDED = os.environ.get("MEMBERS_WITHOUT", "").split(",")
 ROUNDS = int(os.environ.get("MEMBERS_ROUNDS", "3"))
+SECONDS = float(os.environ.get("MEMBERS_SECONDS", "inf"))
 
 
 def run(mesolith: str, random: Random) -> None:
@@ -37,6 +39,8 @@ def prove(store: Store, random: Random) -> None:
             site.step(f"the longest pause of writes with {store.size} members: {pauses.compare(store, client, ROUNDS)}")
             assert client.fewest >= store.size - 1
         for number in range(1, SEQUENCES + 1):
+            if time.monotonic() - site.began > SECONDS:
+                break
             steps = generate(random, EXCLUDED)
             site.step(f"sequence {number} with {store.size} members: {', '.join(steps)}")
             forced = Sequence(store, client, Random(random.random())).run(steps)
