@@ -93,13 +93,13 @@ fn read(api: &Api, caller: &Caller, query: &Query) -> Result<Reply, Box<Reply>> 
     let (host, path) = (host(api)?, file(query));
     let name = query.get("name").unwrap_or_default().to_owned();
     let opened = block_in_place(|| {
-        let top = overwritten::open(&host, query.get("id").unwrap_or_default(), &path)?;
+        let (top, claim) = overwritten::open(&host, query.get("id").unwrap_or_default(), &path)?;
         if name.is_empty() && !top.metadata()?.is_dir() {
             return Err(io::Error::new(ErrorKind::InvalidInput, format!("{path} is no directory")));
         }
-        Ok(top)
+        Ok((top, claim))
     });
-    let top = opened.map_err(|error| Box::new(failure(&error)))?;
+    let (top, claim) = opened.map_err(|error| Box::new(failure(&error)))?;
     let (sender, receiver) = mpsc::channel(2);
     spawn_blocking(move || {
         let mut archive =
@@ -108,6 +108,7 @@ fn read(api: &Api, caller: &Caller, query: &Query) -> Result<Reply, Box<Reply>> 
             volume_archive::export_entry((&top, Path::new(&name)), &mut archive, |_| Ok(()))
                 .and_then(|()| archive.finish())
                 .and_then(|()| archive.get_mut().flush());
+        drop(claim);
         if let Err(error) = written {
             tracing::warn!(path, %error, "cannot read a kept copy");
             archive.get_mut().get_mut().fail(error);

@@ -147,7 +147,9 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
     containerizer.watch_disk(min_free.max(reserve.saturating_mul(2)));
     let monitored = (event_loop.data.clone(), containerizer.clone(), feed.clone());
     let sandboxes = Sandboxes::new(&config.work_dir, event_loop.data.clone());
-    let _monitors = eviction::start(&config, cgroups.clone().ok(), sandboxes.clone(), monitored);
+    let kept = Arc::new(crate::volumes::CopyStore::new(&config.work_dir));
+    let _monitors =
+        eviction::start(&config, cgroups.clone().ok(), sandboxes.clone(), kept.clone(), monitored);
     let _observer = crate::runtime::host::observe(
         &config,
         &info,
@@ -162,6 +164,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
     let volumes = Arc::new(crate::volumes::Host {
         data: event_loop.data.clone(),
         directories: volumes,
+        kept,
         replicas: containerizer.replicas(),
         work_dir: config.work_dir.clone(),
         runtime_dir: config.runtime_dir(),

@@ -10,6 +10,7 @@ use agent_containers::storage::kept_copies::{MERGES, REPLACED};
 use agent_containers::storage::volume_directories::{
     ARRIVAL_ROLES, ARRIVALS, GENERATION_XATTR, INCOMPLETE, check_mounted,
 };
+use agent_containers::storage::volume_paths::VolumePath;
 use agent_model::volume::{DiskSource, Volume};
 use agent_sys::file::optional;
 use backup::orders;
@@ -19,6 +20,7 @@ use task_preparation::kept::Place;
 use task_tools::attributes::{self, Attributes};
 use tokio::sync::Semaphore;
 
+use super::copy_store::{self, OpenCopy};
 use super::host::{HOST_PATHS, Host, RECORDS, SHIFTED_FILES, SPARSE_FILES, component};
 use super::kept::{self, CONFLICTS, Departure};
 use super::rsync::Pass;
@@ -57,7 +59,7 @@ impl Arrival {
 
     /// Returns the data to install for a volume, which no longer exists once it is installed.
     fn data(&self, host: &Host, id: &str) -> io::Result<PathBuf> {
-        kept::pinned(host, &self.0, id)?.map_or_else(|| self.volume(id), Ok)
+        kept::pinned(&host.kept, &self.0, id)?.map_or_else(|| self.volume(id), Ok)
     }
 
     fn is_sealed(&self) -> bool {
@@ -163,7 +165,8 @@ fn extract(
     })
 }
 
-/// Makes kept copies the data of an arrival. A copy of another project's volume is duplicated, and stays.
+/// Makes kept copies the data of an arrival. A copy of another project's volume is duplicated, and stays. So is a copy on a PATH
+/// or MOUNT disk, unless the volume is known to be on such a disk too.
 pub(super) fn reinstate(
     host: &Host,
     name: &str,
@@ -174,17 +177,22 @@ pub(super) fn reinstate(
     if arrival.is_sealed() {
         return Ok(());
     }
-    for (volume, copy) in volumes {
+    let copies: io::Result<Vec<_>> = volumes.iter().map(|(_, it)| host.kept.open(it)).collect();
+    let copies = copies?;
+    for ((volume, _), OpenCopy { kept, data, .. }) in volumes.iter().zip(&copies) {
         arrival.announce(volume)?;
-        let ((kept, data), record) = (kept::open(host, copy)?, arrival.record(&volume.id)?);
+        let record = arrival.record(&volume.id)?;
         let former = data.file_name().unwrap_or_default().to_string_lossy();
-        if Place::of(&former) == Place::of(&volume.id) {
-            kept::pin(host, (&arrival.0, &record), &volume.id, copy)?;
+        // A volume in the work directory must get its data in one rename.
+        let is_installable = !host.kept.is_elsewhere(kept)
+            || host.volume(volume).is_ok_and(|it| !it.disk.is_work_dirs());
+        if is_installable && Place::of(&former) == Place::of(&volume.id) {
+            kept::pin(&host.kept, (&arrival.0, &record), &volume.id, kept)?;
             continue;
         }
-        host.check_space(changes::bytes(&data)?)?;
+        host.check_space(changes::bytes(data)?)?;
         work.say("duplicating the kept copy");
-        rsync::copy(&data, &arrival.volume(&volume.id)?, Pass::FINAL, &mut || work.check())?;
+        rsync::copy(data, &arrival.volume(&volume.id)?, Pass::FINAL, &mut || work.check())?;
         optional(fs::copy(kept.join(MERGES), record))?;
     }
     arrival.seal()
@@ -204,18 +212,23 @@ pub(super) fn install(
         ));
     }
     let former = departures(host, wanted, REPLACED, Some(name))?;
+    // A kept copy may be on an unresponsive disk, so the state must not be locked.
+    let mut pending = BTreeMap::new();
+    for volume in wanted {
+        let data = arrival.data(host, &volume.id)?;
+        if data.exists() {
+            // It is the source's, and may be absent.
+            let _ = rustix::fs::removexattr(&data, GENERATION_XATTR);
+            pending.insert(volume.id.as_str(), data);
+        }
+    }
     mark_before_rename(host, wanted)?;
     let volumes = while_unused(host, wanted, |volume, directory| {
-        let (data, record) =
-            (arrival.data(host, &volume.id)?, host.directories.merge_record(volume));
-        if !data.exists() {
-            return Ok(());
-        }
+        let Some(data) = pending.get(volume.id.as_str()) else { return Ok(()) };
+        let record = host.directories.merge_record(volume);
         optional(fs::remove_file(&record))?;
         record.parent().map_or(Ok(()), fs::create_dir_all)?;
         optional(fs::copy(arrival.record(&volume.id)?, record))?;
-        // It is the source's, and may be absent.
-        let _ = rustix::fs::removexattr(&data, GENERATION_XATTR);
         if !host.is_renamed(volume, directory) {
             return fs::create_dir_all(arrival.0.join(INCOMPLETE).join(&volume.id));
         }
@@ -237,13 +250,26 @@ pub(super) fn install(
         work.say("copying the data to its disk");
         host.directories.set_lacks_data(volume, true)?;
         agent_sys::remove::clear(directory)?;
+        // The disk of a kept copy need not have space for it twice. The rename fails if the volume is on another filesystem.
+        let is_elsewhere = host.kept.is_elsewhere(&data);
+        if is_elsewhere
+            && *directory == volume.directory(&host.work_dir)
+            && fs::rename(&data, directory).is_ok()
+        {
+            durable_file::sync_filesystem(directory)?;
+            continue;
+        }
         rsync::copy(&data, directory, Pass::FINAL, &mut || work.check())?;
         allocation::fill_holes(directory, &allocation::sparse_files(&data)?)?;
         durable_file::sync_filesystem(directory)?;
-        fs::rename(data, notes.join("installed"))?;
+        if is_elsewhere {
+            copy_store::discard_data(&data)?;
+        } else {
+            fs::rename(data, notes.join("installed"))?;
+        }
         durable_file::sync_filesystem(&notes)?;
     }
-    kept::clean_up(host, &arrival.0);
+    kept::clean_up(&host.kept, &arrival.0);
     volumes.iter().try_for_each(|(volume, _)| host.directories.set_lacks_data(volume, false))
 }
 

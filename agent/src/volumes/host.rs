@@ -12,11 +12,13 @@ use agent_containers::storage::host_data::HostData;
 use agent_containers::storage::volume_directories::VolumeDirectories;
 use agent_containers::storage::volume_paths::{DiskPath, VolumePath};
 use agent_model::volume::{DiskSource, Volume};
+use agent_sys::disk_space;
 use agent_sys::mountinfo::{self, Mount};
 use backup::orders::{self, Order};
 use backup::restic::Repository;
 use protocol::tls::Tls;
 
+use super::CopyStore;
 use crate::runtime::event_loop::SharedData;
 
 /// The directory, beside the copies of volumes, with their records of uploaded files.
@@ -27,13 +29,14 @@ pub(super) const SPARSE_FILES: &str = ".sparse";
 pub(super) const SHIFTED_FILES: &str = ".times";
 /// The directory, in a backup's [`RECORDS`], with a file for each volume that stands for a host path, which contains that path.
 pub(super) const HOST_PATHS: &str = ".paths";
-const TRASH: &str = ".trash";
+pub(super) const TRASH: &str = ".trash";
 
 /// An agent's volumes and containers.
 #[derive(Debug)]
 pub(crate) struct Host {
     pub(crate) data: SharedData,
     pub(crate) directories: Arc<VolumeDirectories>,
+    pub(crate) kept: Arc<CopyStore>,
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) work_dir: PathBuf,
     pub(crate) runtime_dir: PathBuf,
@@ -45,7 +48,7 @@ pub(crate) struct Host {
 }
 
 impl Host {
-    fn volume(&self, wanted: &orders::Volume) -> io::Result<Volume> {
+    pub(super) fn volume(&self, wanted: &orders::Volume) -> io::Result<Volume> {
         let is_wanted = |it: &Volume| it.role == wanted.role && it.id == wanted.id;
         let volume =
             self.data.read().state.total.iter().filter_map(|it| Volume::of(it)).find(is_wanted);
@@ -154,6 +157,16 @@ impl Host {
             free >> 20
         );
         Err(io::Error::new(io::ErrorKind::StorageFull, cause))
+    }
+
+    /// Returns whether the disk of a directory is below the reserve of eviction, or that of downloads and archives.
+    pub(super) fn is_short(&self, directory: &Path) -> bool {
+        // Some filesystems report no size.
+        let has_size = rustix::fs::statvfs(directory).is_ok_and(|it| it.f_blocks > 0);
+        let spare = spare_bytes(directory, &self.work_dir, self.reserved_bytes);
+        let checked = fs::File::open(directory).and_then(|it| disk_space::check(0, it));
+        has_size && spare.is_ok_and(|it| it == 0)
+            || checked.is_err_and(|error| error.kind() == io::ErrorKind::StorageFull)
     }
 
     /// Opens a repository, with a cache on this host.

@@ -1,4 +1,4 @@
-//! Lists, installs and deletes the [copies of volumes](kept_copies) that the agent has set aside.
+//! Creates, lists and installs the [copies of volumes](kept_copies) that the agent has set aside.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -7,24 +7,22 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use agent_containers::storage::kept_copies::{self, MERGES, ORIGIN, Origin, REPLACED};
-use agent_containers::storage::volume_directories::ARRIVALS;
 use agent_model::volume::Volume;
 use agent_sys::file::optional;
 use agent_sys::walk::walk;
 use backup::kept::{Report, Reported};
 use tokio::task::{JoinHandle, spawn_blocking};
 
+use super::copy_store::CopyStore;
 use super::host::{Host, component};
 
 /// The copies that may have writes which their volume lacks. Only an operator deletes them.
 pub(super) const CONFLICTS: &str = ".conflicts";
-/// The directory of an arrival that names, for each volume, the copy that it installs.
+/// The directory of an arrival that names, for each volume, the copy that it installs: by its id, or by its path if it is on
+/// a PATH or MOUNT disk.
 const PINS: &str = "kept";
 
-/// Held while a copy is pinned or deleted.
-static PINNING: Mutex<()> = Mutex::new(());
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -71,83 +69,58 @@ impl Departure {
 }
 
 /// Returns the directory with a copy's data.
-fn data_of(kept: &Path) -> Option<PathBuf> {
+pub(super) fn data_of(kept: &Path) -> Option<PathBuf> {
     let mut entries = fs::read_dir(kept).ok()?.flatten();
     entries.find(|it| it.file_type().is_ok_and(|it| it.is_dir())).map(|it| it.path())
 }
 
-fn find(host: &Host, id: &str) -> io::Result<Option<PathBuf>> {
-    let id = component(id)?;
-    Ok([REPLACED, CONFLICTS].into_iter().map(|it| host.path(it).join(id)).find(|it| it.exists()))
-}
-
-/// Returns the directory of a copy, and that of its data.
-pub(super) fn open(host: &Host, id: &str) -> io::Result<(PathBuf, PathBuf)> {
-    let found = find(host, id)?.and_then(|kept| data_of(&kept).map(|data| (kept, data)));
-    found.ok_or_else(|| {
-        io::Error::new(io::ErrorKind::NotFound, format!("the copy {id} no longer exists"))
-    })
-}
-
-/// Makes an arrival install a copy for a volume. The data stays in place until then, so a cancellation loses nothing.
+/// Makes an arrival install an open copy for a volume. The data stays in place until then, so a cancellation loses nothing.
 pub(super) fn pin(
-    host: &Host,
+    store: &CopyStore,
     (arrival, record): (&Path, &Path),
     volume: &str,
-    id: &str,
+    kept: &Path,
 ) -> io::Result<()> {
-    let _pinning = lock(&PINNING);
-    let (kept, _) = open(host, id)?;
     optional(fs::copy(kept.join(MERGES), record))?;
     fs::create_dir_all(arrival.join(PINS))?;
-    fs::write(arrival.join(PINS).join(component(volume)?), id)
+    let pin = kept.file_name().filter(|_| !store.is_elsewhere(kept)).unwrap_or(kept.as_os_str());
+    fs::write(arrival.join(PINS).join(component(volume)?), pin.as_encoded_bytes())
+}
+
+/// Returns the directory of a pinned copy. It fails for a missing disk, because a missing copy counts as installed.
+fn resolve(store: &CopyStore, pin: &str) -> io::Result<Option<PathBuf>> {
+    let Some((parent, _)) = pin.rsplit_once('/') else { return store.find(pin) };
+    let found = fs::read_dir(parent).and_then(|_| optional(fs::read_dir(pin)));
+    let found =
+        found.map_err(|error| io::Error::other(format!("cannot read the copy {pin}: {error}")))?;
+    Ok(found.map(|_| pin.into()))
 }
 
 /// Returns the data of the copy that an arrival has yet to install for a volume.
-pub(super) fn pinned(host: &Host, arrival: &Path, volume: &str) -> io::Result<Option<PathBuf>> {
+pub(super) fn pinned(
+    store: &CopyStore,
+    arrival: &Path,
+    volume: &str,
+) -> io::Result<Option<PathBuf>> {
     let pin = optional(fs::read_to_string(arrival.join(PINS).join(component(volume)?)))?;
-    let Some(id) = pin else { return Ok(None) };
-    Ok(find(host, &id)?.and_then(|kept| data_of(&kept)))
+    let Some(pin) = pin else { return Ok(None) };
+    Ok(resolve(store, &pin)?.and_then(|kept| data_of(&kept)))
 }
 
-/// Iterates over the ids of the copies that an arrival installs.
-fn pins(arrival: &Path) -> impl Iterator<Item = String> + use<> {
+/// Iterates over the [pins](PINS) of the copies that an arrival installs.
+pub(super) fn pins(arrival: &Path) -> impl Iterator<Item = String> + use<> {
     let entries = fs::read_dir(arrival.join(PINS)).into_iter().flatten().flatten();
     entries.filter_map(|it| fs::read_to_string(it.path()).ok())
 }
 
 /// Removes the records of the copies that an arrival has installed.
-pub(super) fn clean_up(host: &Host, arrival: &Path) {
-    for kept in pins(arrival).filter_map(|id| find(host, &id).ok()?) {
+pub(super) fn clean_up(store: &CopyStore, arrival: &Path) {
+    for kept in pins(arrival).filter_map(|pin| resolve(store, &pin).ok()?) {
         for name in [ORIGIN, MERGES].into_iter().filter(|_| data_of(&kept).is_none()) {
             let _ = fs::remove_file(kept.join(name));
         }
-        let _ = fs::remove_dir(kept);
-    }
-}
-
-/// Deletes a copy, unless an arrival is about to install it.
-pub(super) fn delete(host: &Host, id: &str) -> io::Result<()> {
-    let _pinning = lock(&PINNING);
-    let mut arrivals = fs::read_dir(host.path(ARRIVALS)).into_iter().flatten().flatten();
-    if arrivals.any(|it| pins(&it.path()).any(|pinned| pinned == id)) {
-        return Err(io::Error::new(
-            io::ErrorKind::WouldBlock,
-            "waiting for the restore of the copy",
-        ));
-    }
-    let Some(kept) = find(host, id)? else { return Ok(()) };
-    host.discard(&kept);
-    if kept.exists() { Err(io::Error::other("cannot delete the copy")) } else { Ok(()) }
-}
-
-/// Deletes the replaced data whose retention has ended.
-pub(super) fn expire(host: &Host) {
-    for entry in fs::read_dir(host.path(REPLACED)).into_iter().flatten().flatten() {
-        if kept_copies::has_expired(&entry.path()) {
-            // The next pass tries again.
-            let _ = delete(host, &entry.file_name().to_string_lossy());
-        }
+        let _ = fs::remove_dir(&kept);
+        store.unlist(&kept);
     }
 }
 
@@ -172,7 +145,7 @@ impl Inventory {
 
     pub(super) fn list(&mut self, host: &Host) -> Report {
         self.measuring.take_if(|it| it.is_finished());
-        let (mut report, mut unmeasured) = (Report::new(), Vec::new());
+        let (mut report, mut unmeasured) = (host.kept.on_other_disks(), Vec::new());
         let mut sizes = lock(&self.sizes);
         for parent in [REPLACED, CONFLICTS] {
             for entry in fs::read_dir(host.path(parent)).into_iter().flatten().flatten() {
@@ -199,7 +172,7 @@ impl Inventory {
     }
 }
 
-fn describe(kept: &Path, expires: bool) -> Option<Reported> {
+pub(super) fn describe(kept: &Path, expires: bool) -> Option<Reported> {
     let name = data_of(kept)?.file_name()?.to_string_lossy().into_owned();
     let (at, end) = kept_copies::period(kept)?;
     let origin = Origin::read(kept);

@@ -5,11 +5,11 @@
 mod allocation;
 mod arrivals;
 mod changes;
+mod copy_store;
 mod fetch;
 mod host;
 mod kept;
 mod manifest;
-mod other_disks;
 pub(crate) mod overwritten;
 mod pause;
 mod rsync;
@@ -17,6 +17,7 @@ mod shifts;
 mod snapshot;
 pub(crate) mod source;
 mod staging;
+mod sweeper;
 pub(crate) mod users;
 mod work;
 
@@ -26,15 +27,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_channel::Feed;
+use agent_containers::storage::kept_copies::REPLACED;
 use backup::orders::{Order, Orders, Report, Status};
 use backup::restic::Snapshot;
 use tokio::task::{JoinHandle, spawn_blocking};
 
+pub(crate) use self::copy_store::CopyStore;
 pub(crate) use self::host::Host;
 use self::work::Work;
 
 /// How often the kept copies are checked for their expiry, and listed.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
+/// How often each disk is checked for a shortage, and a PATH or MOUNT disk for its copies.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
 const REPORT_INTERVAL: Duration = Duration::from_millis(20);
 
 struct Job {
@@ -58,7 +63,8 @@ pub(crate) fn run(host: Arc<Host>, feed: Feed) -> impl Future<Output = ()> + use
         let _ = spawn_blocking(move || snapshot::clean_up(&cleaned)).await;
         let mut expiry = tokio::time::interval(EXPIRY_INTERVAL);
         let (mut inventory, mut reported) = (kept::Inventory::default(), Report::new());
-        let collector = other_disks::Collector::default();
+        let (sweeper, mut sweep) =
+            (sweeper::Sweeper::default(), tokio::time::interval(SWEEP_INTERVAL));
         loop {
             let mut is_busy = jobs.values().any(|it| !it.thread.is_finished());
             if let Some(orders) = &orders {
@@ -83,12 +89,15 @@ pub(crate) fn run(host: Arc<Host>, feed: Feed) -> impl Future<Output = ()> + use
                 Ok(()) = received.changed() => orders.clone_from(&received.borrow_and_update()),
                 () = tokio::time::sleep(REPORT_INTERVAL), if is_busy => {}
                 () = host.directories.new_copies().notified() => {
-                    collector.start(&host);
+                    sweeper.start(&host);
                     feed.report(|all| &mut all.kept, &inventory.list(&host));
                 }
+                () = host.kept.changed.notified() => {
+                    feed.report(|all| &mut all.kept, &inventory.list(&host));
+                }
+                _ = sweep.tick() => sweeper.start(&host),
                 _ = expiry.tick() => {
-                    collector.start(&host);
-                    kept::expire(&host);
+                    host.kept.expire(&host.path(REPLACED));
                     feed.report(|all| &mut all.kept, &inventory.list(&host));
                 }
             }
@@ -151,7 +160,7 @@ fn execute(host: &Host, order: &Order, work: &Arc<Work>) -> io::Result<Option<Sn
             arrivals::restore(host, (arrival, volumes), (repository, snapshot), work)?;
         }
         Order::Reinstate { arrival, volumes } => arrivals::reinstate(host, arrival, volumes, work)?,
-        Order::Discard { copy } => work.insist(|| kept::delete(host, copy))?,
+        Order::Discard { copy } => work.insist(|| host.kept.delete(copy))?,
         Order::Install { arrival, volumes } => {
             work.insist(|| arrivals::install(host, arrival, volumes, work))?;
         }

@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Component, Path, PathBuf};
+use std::sync::Arc;
 
 use agent_containers::storage::kept_copies::{self, Origin, REPLACED};
 use agent_containers::volume_archive::{self, StagedImport};
@@ -11,8 +12,8 @@ use agent_model::volume::Volume;
 use agent_sys::file::{optional, proc_fd_path};
 use backup::orders;
 
+use super::copy_store::Claim;
 use super::host::Host;
-use super::kept;
 
 /// Opens a path below a directory without following a symlink, because a task may have chosen its target.
 fn open_below(directory: &Path, path: &str) -> io::Result<File> {
@@ -35,9 +36,10 @@ fn open_below(directory: &Path, path: &str) -> io::Result<File> {
     Ok(found)
 }
 
-/// Opens a file or directory of a kept copy.
-pub(crate) fn open(host: &Host, copy: &str, path: &str) -> io::Result<File> {
-    let found = optional(open_below(&kept::open(host, copy)?.1, path))?;
+/// Opens a file or directory of a kept copy, which is not deleted while the claim exists.
+pub(crate) fn open(host: &Host, copy: &str, path: &str) -> io::Result<(File, Arc<Claim>)> {
+    let copy = host.kept.open(copy)?;
+    let found = optional(open_below(&copy.data, path))?.map(|file| (file, copy.claim));
     found.ok_or_else(|| io::Error::new(ErrorKind::NotFound, format!("the copy has no {path}")))
 }
 

@@ -1,5 +1,5 @@
-//! Evicts for disk space. It deletes only logs and the sandboxes of terminated containers: a volume or a kept layer is closed to
-//! writers instead, and the results of jobs stop their owner's jobs.
+//! Evicts for disk space. It deletes only the copies of destroyed volumes, logs and the sandboxes of terminated containers: a volume
+//! or a kept layer is closed to writers instead, and the results of jobs stop their owner's jobs.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -21,6 +21,7 @@ use super::results;
 use super::walks::SPACING;
 use super::workloads::{Workload, Workloads};
 use crate::runtime::logs;
+use crate::volumes::CopyStore;
 
 const RESERVE_BYTES: u64 = 2 << 30;
 const RESERVE_DIVISOR: u64 = 10;
@@ -77,13 +78,14 @@ fn is_new(directory: &Path) -> bool {
 pub(super) struct Disk {
     work_dir: PathBuf,
     docker_volumes: PathBuf,
+    copies: Arc<CopyStore>,
     pub(super) reserve_mb: u64,
 }
 
 impl Disk {
-    pub(super) fn of(config: &Flags) -> Self {
+    pub(super) fn of(config: &Flags, copies: Arc<CopyStore>) -> Self {
         let (work_dir, reserve_mb) = (config.work_dir.clone(), reserve_bytes(config) >> 20);
-        Self { work_dir, docker_volumes: docker_volumes(config), reserve_mb }
+        Self { work_dir, docker_volumes: docker_volumes(config), copies, reserve_mb }
     }
 
     pub(super) fn free_mb(&self) -> u64 {
@@ -302,7 +304,12 @@ impl DiskMonitor {
 
     /// Relieves a shortage that lasted from before the scan, when `free_mb` were free, until now.
     fn relieve_host<'a>(&mut self, users: &'a [DiskUser], free_mb: u64, relief: &mut Relief<'a>) {
-        let now_mb = self.disk.free_mb();
+        let mut now_mb = self.disk.free_mb();
+        // The last measurement also decides about evictions, so none begins while a copy could give way.
+        self.disk.copies.relieve(&self.disk.work_dir, || {
+            now_mb = self.disk.free_mb();
+            now_mb < self.disk.reserve_mb
+        });
         let mut deficit = self.disk.reserve_mb.saturating_sub(free_mb.max(now_mb));
         let (before, mut suspects) = (std::mem::take(&mut self.baselines), Vec::new());
         for user in users {

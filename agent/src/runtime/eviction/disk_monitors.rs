@@ -13,6 +13,7 @@ use super::disk::{Disk, DiskMonitor, Reading};
 use super::disk_outcomes::{Outcome, Outcomes, Scope};
 use super::workloads::Workloads;
 use crate::runtime::sandboxes::Sandboxes;
+use crate::volumes::CopyStore;
 
 /// The pauses allow for a writer of a megabyte per millisecond.
 const PAUSE_MS: (u64, u64) = (250, 5000);
@@ -27,9 +28,14 @@ pub(super) struct DiskMonitors {
 }
 
 impl DiskMonitors {
-    pub(super) fn new(config: &Flags, workloads: Workloads, sandboxes: Sandboxes) -> Self {
+    pub(super) fn new(
+        config: &Flags,
+        workloads: Workloads,
+        sandboxes: Sandboxes,
+        copies: Arc<CopyStore>,
+    ) -> Self {
         Self {
-            disk: Disk::of(config),
+            disk: Disk::of(config, copies),
             census: CensusTaker::new(config, sandboxes),
             outcomes: Arc::new(Outcomes::new(workloads.clone())),
             workloads,

@@ -33,12 +33,14 @@ use self::workloads::Workloads;
 use super::event_loop::SharedData;
 use super::periodic::repeat;
 use super::sandboxes::Sandboxes;
+use crate::volumes::CopyStore;
 
 /// Starts the monitors, which run until the result is dropped.
 pub(crate) fn start(
     config: &Flags,
     cgroups: Option<Arc<Cgroups>>,
     sandboxes: Sandboxes,
+    copies: Arc<CopyStore>,
     (data, containerizer, feed): (SharedData, Arc<MesosContainerizer>, Feed),
 ) -> Vec<mpsc::Sender<()>> {
     if !config.eviction.is_enabled() {
@@ -47,7 +49,7 @@ pub(crate) fn start(
         return Vec::new();
     }
     let workloads = Workloads::new(data, containerizer, feed);
-    let mut disk = DiskMonitors::new(config, workloads.clone(), sandboxes);
+    let mut disk = DiskMonitors::new(config, workloads.clone(), sandboxes, copies);
     let mut running = vec![repeat("evict-disk", move || disk.check())];
     if let Some(cgroups) = cgroups {
         let mut weights =
