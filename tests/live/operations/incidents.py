@@ -115,7 +115,7 @@ class Sequence(Project):
         row = self.model.rows[-1]
         self.restore(Step("restore"))
         self.ledger.check(self.model.rows)
-        copies = [it for it in self.site.copies(f"{self.group}/log") if row in self.ledger.rows_in([it])]
+        copies = [it for it in self.site.copies() if it["volume"] == f"{self.group}/log" and row in self.ledger.rows_in([it])]
         texts = {file: file.read_text() for it in copies for file in self.ledger.files(it)}
         for file, text in texts.items():
             file.write_text(text.replace(f"{row}\n", ""))

@@ -62,8 +62,8 @@ class Site:
     def agent_id(self, host: str) -> str:
         return self.wait("the agent", lambda: self.connected().get(host))
 
-    def copies(self, path: str = "/team") -> list[dict]:
-        return [it for it in self.get(f"backups/copies?path={path}")["copies"] if not it["isDeleting"]]
+    def copies(self) -> list[dict]:
+        return [it for it in self.get("backups/copies?path=/team")["copies"] if not it["isDeleting"]]
 
     def delete_copies(self, copies: list[dict]) -> None:
         if copies:
