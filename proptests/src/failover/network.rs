@@ -28,8 +28,8 @@ pub(super) struct Network {
     packets: Vec<Packet>,
     /// The chance in a thousand that a message takes up to half a minute.
     pub(super) lateness: u64,
-    /// Two hosts that reach all others, but not each other.
-    pub(super) broken_link: Option<[usize; 2]>,
+    /// The pairs of hosts that do not reach each other.
+    pub(super) broken_links: Vec<[usize; 2]>,
 }
 
 impl Message {
@@ -78,7 +78,7 @@ impl Network {
             let Some(server) = hosts.iter().position(is_server) else { continue };
             let ends = [client, server];
             if ends.iter().any(|it| hosts[*it].has(&[Fault::CutFromAgents]))
-                || self.broken_link.is_some_and(|link| link.iter().all(|it| ends.contains(it)))
+                || self.broken_links.iter().any(|link| *link == ends || *link == [server, client])
             {
                 continue;
             }

@@ -65,7 +65,8 @@ fn blockage(site: &Site) -> Option<String> {
 fn settle(site: &mut Site) -> Result<(), Violation> {
     site.note(format_args!("all faults end"));
     site.hosts.iter_mut().for_each(|host| host.faults.clear());
-    (site.network.lateness, site.network.broken_link, site.are_backups_failing) = (0, None, false);
+    site.network.broken_links.clear();
+    (site.network.lateness, site.are_backups_failing) = (0, false);
     if !site.has_leader() {
         site.start_masters(None);
     }
@@ -115,14 +116,21 @@ fn maintain(site: &mut Site) -> Result<(), Violation> {
     require(site.ledger.starts == 1 && site.ledger.restores == 0, SPARED, String::new)
 }
 
+/// Cuts the holder off from the masters. It still reaches either its successor, or all other agents.
+fn isolate_holder(site: &mut Site, reaches_successor: bool) {
+    let [holder, successor] = roles(site);
+    let cut = (0..site.hosts.len()).filter(|it| (*it == successor) != reaches_successor);
+    site.network.broken_links = cut.map(|other| [holder, other]).collect();
+    site.note(format_args!("the holder reaches its successor: {reaches_successor}"));
+    set(site, holder, &[Fault::CutFromMasters]);
+}
+
 /// Leaves the holder one path to the leader: a direct one, its successor, or a relay.
 fn break_links(site: &mut Site) -> Result<(), Violation> {
-    let [holder, successor] = roles(site);
-    if site.rng.chance(750) {
-        site.network.broken_link = site.rng.chance(700).then_some([holder, successor]);
-        set(site, holder, &[Fault::CutFromMasters]);
-    } else {
-        set(site, holder, &[Fault::CutFromAgents]);
+    let holder = roles(site)[0];
+    match site.rng.below(4) {
+        0 => set(site, holder, &[Fault::CutFromAgents]),
+        pick => isolate_holder(site, pick == 1),
     }
     let seconds = site.rng.between(TAKEOVER_SECONDS, 2 * MAX_LOSS_MS / 1000);
     site.pass(seconds)?;
@@ -166,12 +174,17 @@ fn reboot_in_order(site: &mut Site) -> Result<(), Violation> {
     require(site.ledger.restores == 0, WHOLE, String::new)
 }
 
-/// Loses the holder, possibly together with the leader. Nothing fails back when it returns.
+/// Loses the holder, possibly together with the leader, or after only its successor has renewed its lease.
+/// Nothing fails back when it returns.
 fn lose_host(site: &mut Site) -> Result<(), Violation> {
     let [holder, successor] = roles(site);
     let kinds =
         [&[Fault::Off][..], &[Fault::CutFromMasters, Fault::CutFromAgents], &[Fault::Suspended]];
     let kind = kinds[site.rng.below(3) as usize];
+    if site.rng.chance(400) {
+        isolate_holder(site, true);
+        site.pass(30)?;
+    }
     set(site, holder, kind);
     if site.rng.chance(500) {
         site.stop_masters();
@@ -242,10 +255,7 @@ fn disturb(site: &mut Site) -> Result<(), Violation> {
         match site.rng.below(12) {
             0..=2 => site.hosts.iter_mut().for_each(|host| host.faults.clear()),
             3 => site.are_backups_failing = !site.are_backups_failing,
-            10 => {
-                site.network.broken_link = Some([holder, successor]);
-                set(site, holder, &[Fault::CutFromMasters]);
-            }
+            10 => isolate_holder(site, host == successor),
             11 => shut_down(site, host)?,
             pick => {
                 faults.extend(site.rng.pick(&FAULTS[if pick < 7 { 4.. } else { 0.. }]));
