@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use scheduler_core::State;
+use scheduler_core::volumes::restore::may_lack_events;
 use statemachine::{AgentId, Session};
 
 use crate::{Controller, Status};
@@ -95,8 +96,10 @@ impl Probes {
         self.examined.clone_from(round.state);
         let mut serving = self.hosts.clone();
         // An adopted agent may run a service that the restore has lost.
-        let all = round.state.restored_at.iter().flat_map(|_| &round.view.cluster.agents);
-        serving.extend(all.filter_map(|(id, agent)| agent.adoption.map(|_| *id)));
+        if may_lack_events(round.state) {
+            let all = round.view.cluster.agents.iter();
+            serving.extend(all.filter_map(|(id, agent)| agent.adoption.map(|_| *id)));
+        }
         serving
     }
 

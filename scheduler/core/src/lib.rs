@@ -12,10 +12,9 @@
 //! - [`stored`]: what the data of earlier releases means.
 //! - `event`, `codec`: the facts that change it, and their stored form.
 //! - `host`: what the scheduler requires of the master.
-//! - `reconciliation`: how long the state may lag behind the agents.
 //! - [`members`]: the services that form one replicated store.
 //! - [`placement`]: constraints and resource matching.
-//! - [`volumes`]: the data of stateful instances.
+//! - [`volumes`]: the data of stateful instances, and the consequences of a restore of the masters.
 //! - [`preemption`]: the choice of tasks to evict.
 //! - [`waits`]: the reasons for which work waits.
 //! - [`services`], [`jobs`]: commands, and the level-triggered plan for one service or job.
@@ -42,7 +41,6 @@ pub mod pattern;
 pub mod placement;
 pub mod preemption;
 pub mod queue;
-mod reconciliation;
 pub mod releases;
 pub mod services;
 pub mod stored;

@@ -22,7 +22,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("statemachine", "types model allocator events commands codec invariants api"),
     (
         "scheduler/core",
-        "mutation pattern template model stored event codec host reconciliation members placement volumes preemption waits \
+        "mutation pattern template model stored event codec host members placement volumes preemption waits \
          services jobs releases queue drain operations ingress engine",
     ),
     ("scheduler/chronos", "schema template definition describe views statistics api"),

@@ -1,4 +1,4 @@
-//! Durable writes and disk scans have one implementation each.
+//! Durable writes, disk scans and the consequences of a restore have one implementation each.
 
 use crate::tree::{check, files, lines, root, shown};
 
@@ -49,4 +49,33 @@ fn only_the_disk_scanner_measures_workloads() {
     ];
     let found = sources_where(&exempt, |code| code.contains("du::measure"));
     assert_eq!(found, ["agent/containers/src/isolators/disk/scanner/mod.rs"]);
+}
+
+/// Returns whether code reads the scheduler's record of a restore, or asks which history an agent has seen.
+fn reads_restore(code: &str) -> bool {
+    let fields = [".restored_at", ".is_restore_unconfirmed", ".abandoned_at", ".early_runs"];
+    let is_read = |field: &&str| {
+        // Neither a method of that name, nor the assignment to the settings of the cluster's state machine.
+        let mut rests = code.split(*field).skip(1);
+        rests.any(|rest| !rest.starts_with('(') && !rest.starts_with(" = "))
+    };
+    fields.iter().any(is_read) || code.contains(".epoch_that_skipped(")
+}
+
+#[test]
+fn only_one_module_knows_that_the_masters_were_restored() {
+    let exempt = [
+        "scheduler/core/src/volumes/restore/",
+        // These store the record.
+        "scheduler/core/src/model/state.rs",
+        "scheduler/core/src/event/",
+        // These are below the scheduler, and get the time in their commands.
+        "statemachine/",
+        "platform/state/src/backups/",
+    ];
+    check("ask scheduler_core::volumes::restore", &sources_where(&exempt, reads_restore));
+    let all = sources_where(&[], reads_restore);
+    for prefix in exempt {
+        assert!(all.iter().any(|name| name.starts_with(prefix)), "{prefix} needs no exemption");
+    }
 }

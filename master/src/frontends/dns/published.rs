@@ -1,6 +1,7 @@
 //! Decides which tasks receive traffic.
 
 use protocol::v1::{FrameworkInfo, TaskInfo};
+use scheduler_core::volumes::restore::may_lack_events;
 use statemachine::framework::Framework;
 use statemachine::task::Task;
 use statemachine::{ExecutorKey, State, TaskKey, TaskState};
@@ -32,7 +33,7 @@ fn yields_to_peer(state: &State, scheduler: &scheduler_core::State, task: &Task)
     if is_absent_stray(scheduler, task) {
         return has_serving_peer(state, scheduler, task, |_| true);
     }
-    scheduler.restored_at.is_some()
+    may_lack_events(scheduler)
         && scheduler.is_last_resort(&task.key)
         && has_serving_peer(state, scheduler, task, |it| !scheduler.owners.contains_key(&it.task))
 }

@@ -249,7 +249,8 @@ impl<T> Core<T> {
             self.perform(&mut turn, input);
         }
         if !turn.is_full() && self.is_tick_due(now) {
-            Arc::make_mut(&mut self.settings).restored_at = self.scheduler.restored_at(&self.state);
+            Arc::make_mut(&mut self.settings).restored_at =
+                self.scheduler.timeline(&self.state).began;
             self.decide(&mut turn, &Tick.into(), Caller::default(), None);
         }
         let since = *self.last_resend.get_or_insert(now);

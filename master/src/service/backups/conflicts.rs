@@ -4,6 +4,7 @@ use backup::kept::Reported;
 use controllers::conditions::Findings;
 use platform_state::conditions::Code;
 use scheduler_core::volumes::kept::{Cause, Kept};
+use scheduler_core::volumes::restore::may_lack_events;
 use scheduler_core::{State, View};
 use statemachine::{AgentId, Time};
 
@@ -38,7 +39,7 @@ pub(crate) fn all_kept(master: &Master) -> Vec<Kept> {
 
 /// Adds a problem for each conflict that no failover or restore has announced.
 pub(crate) fn check(master: &Master, state: &State, view: View<'_>, findings: &mut Findings) {
-    if state.restored_at.is_none() {
+    if !may_lack_events(state) {
         return;
     }
     for agent in view.cluster.agents.values() {

@@ -198,7 +198,14 @@ fn check_parts(
     }
     if let Command::Services(services::Command::StartRelease(proposal)) = command {
         let author = context.permissions.principal().map(Into::into);
-        scheduler_core::releases::decide(stored, context.view, 0, proposal, author.as_ref(), None)?;
+        scheduler_core::releases::decide(
+            stored,
+            context.view,
+            0,
+            proposal,
+            author.as_ref(),
+            scheduler_core::model::Timeline::default(),
+        )?;
     }
     Ok(events)
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use platform_state::backups::{Command, Comparison, Listing, Phase, REPOSITORY, Source};
+use scheduler_core::volumes::restore::lost_after;
 use statemachine::Time;
 
 use super::context::{Context, Extension};
@@ -82,7 +83,7 @@ fn failed_restore(context: &Context<'_, '_>) -> Option<u64> {
 
 /// Returns when the masters were restored, unless a verification has succeeded since.
 fn unverified_restore(context: &Context<'_, '_>) -> Option<Time> {
-    context.round.state.restored_at.filter(|at| *at > context.state.verified_at)
+    lost_after(context.round.state, context.state.verified_at)
 }
 
 /// Commits what a listing shows about the repository's owner, and about the backups up to the number `through`.

@@ -1,6 +1,7 @@
 //! Decides whether this cluster may write to its repository, and claims that for restored masters.
 
 use platform_state::backups::Command;
+use scheduler_core::volumes::restore::{Succession, succession};
 use statemachine::Time;
 
 use super::context::Context;
@@ -15,14 +16,10 @@ pub(super) fn advance(context: &mut Context<'_, '_>) -> bool {
     let (scheduler, view, state) = (context.round.state, context.round.view, context.state);
     context.refusal = state.displacement().filter(|_| !crate::planted("DisplacedClusterWrites"));
     let is_claimable = state.policy.is_some() && !state.is_rehearsal();
-    let unclaimed = scheduler.restored_at.filter(|at| *at > state.epoch() && is_claimable);
-    let Some(restored_at) = unclaimed.filter(|_| context.refusal.is_none()) else { return false };
+    let unclaimed = succession(scheduler, view.cluster).filter(|_| is_claimable);
+    let Some(claim) = unclaimed.filter(|_| context.refusal.is_none()) else { return false };
     context.refusal = Some(UNCLAIMED.into());
-    // The agents of a running original stay with it, so a trial restore of its journal has none of them.
-    let mut former =
-        view.cluster.agents.values().filter(|agent| agent.registered_at <= restored_at);
-    let is_successor =
-        !scheduler.is_restore_unconfirmed || former.any(|agent| agent.connection.is_connected());
+    let is_successor = claim == Succession::Proven;
     if is_successor {
         context.record([Command::ClaimRepository { owner: Time(0) }]);
     }

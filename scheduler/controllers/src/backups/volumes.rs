@@ -9,6 +9,7 @@ use scheduler_core::model::Path;
 use scheduler_core::services::{DataHold, backup_hold};
 use scheduler_core::volumes::driver::UNCONFIRMED;
 use scheduler_core::volumes::failover::next_backup;
+use scheduler_core::volumes::restore::may_lack_events;
 use scheduler_core::volumes::units::{Part, Unit};
 use statemachine::{AgentId, Time};
 
@@ -219,7 +220,7 @@ fn is_superseded(context: &Context<'_, '_>, agent: AgentId, volumes: &[Volume]) 
     let is_saved = |part: &&Part| {
         !part.owner.is_empty() && volumes.iter().any(|it| it.labels() == part.labels)
     };
-    state.restored_at.is_some()
+    may_lack_events(state)
         && context.reports.units.iter().any(|unit| {
             let mut saved = unit.parts.iter().filter(is_saved).peekable();
             saved.peek().is_some()

@@ -7,6 +7,7 @@ use platform_state::ingress::{Certificate, Issuer};
 use platform_state::namespaces::prefix_of_job;
 use scheduler_core::ingress::routes;
 use scheduler_core::volumes::failover::timestamp;
+use scheduler_core::volumes::restore::may_lack_hosts;
 use scheduler_core::{State, View};
 use statemachine::Time;
 
@@ -26,7 +27,7 @@ pub(super) fn check(state: &State, view: View<'_>, findings: &mut Findings) {
         }
     }
     if state.is_access_suspended() {
-        let cause = if state.is_restore_unconfirmed {
+        let cause = if may_lack_hosts(state) {
             "the access in the backup is suspended, and new volumes wait for agents that the backup may lack; once all are back, run \
              `mesolith backup confirm-restore`"
         } else {

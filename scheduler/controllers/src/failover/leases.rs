@@ -6,6 +6,7 @@ use platform_state::backups;
 use platform_state::failover::{Absence, Command, Lease, Phase};
 use scheduler_core::services;
 use scheduler_core::volumes::failover::{Protected, is_reconciled, records_details};
+use scheduler_core::volumes::restore::{may_have_changed, may_lack_hosts};
 use statemachine::{AgentId, Time};
 use task_lease::{EXPIRY_MS, Order, Status};
 
@@ -19,7 +20,7 @@ use crate::planted;
 fn certain<'a>(context: &Context<'_, 'a>, name: &str) -> Option<&'a Lease> {
     let state = context.round.state;
     let lease = state.platform.failover.leases.get(name)?;
-    let is_outdated = state.restored_at.is_some_and(|at| lease.at < at)
+    let is_outdated = may_have_changed(state, lease.at)
         || context.statuses(name).any(|(_, status)| status.epoch() > lease.epoch);
     (!is_outdated || planted("LostLeaseTrusted")).then_some(&**lease)
 }
@@ -124,7 +125,7 @@ fn may_take(context: &mut Context<'_, '_>, name: &str, owner: AgentId) -> bool {
         *agent != owner && matches!(status, Status::Holding { is_used: true, .. })
     });
     let is_known = state.platform.failover.leases.contains_key(name);
-    if !is_known && !is_held_elsewhere && !state.is_restore_unconfirmed {
+    if !is_known && !is_held_elsewhere && !may_lack_hosts(state) {
         return true;
     }
     if !is_reconciled(state, view) {

@@ -6,6 +6,7 @@ use platform_state::backups;
 use platform_state::failover::{Command, Phase};
 use scheduler_core::services;
 use scheduler_core::volumes::failover::{Protected, plan, records_details};
+use scheduler_core::volumes::restore::may_have_changed;
 
 use super::context::Context;
 
@@ -16,7 +17,7 @@ pub(super) fn advance(context: &mut Context<'_, '_>, own: &Protected<'_>) -> Opt
     let (state, view) = (context.round.state, context.round.view);
     let is_fenced = own.leases(state).all(|lease| {
         matches!(lease.phase, Phase::Expired { .. })
-            && state.restored_at.is_none_or(|at| at <= lease.at)
+            && !may_have_changed(state, lease.at)
             && !context.is_active(lease.holder)
     });
     is_fenced.then_some(())?;

@@ -9,6 +9,7 @@ use super::{Scheduler, Step};
 use crate::event::Event;
 use crate::model::{Path, Workload};
 use crate::placement::Demand;
+use crate::volumes::restore::may_lack_events;
 use crate::volumes::{former_frameworks, instance_of_task};
 
 /// A smaller growth of the lag is not worth a scan of the agents.
@@ -42,7 +43,7 @@ impl Scheduler {
         let agents = earlier.keys().chain(silent.keys());
         for agent in agents.filter(|it| earlier.get(it) != silent.get(it)) {
             self.agenda.note_agent(&self.state, cluster, *agent);
-            self.agenda.survey.agents.extend(self.state.restored_at.map(|_| *agent));
+            self.agenda.survey.agents.extend(may_lack_events(&self.state).then_some(*agent));
         }
         self.agenda.search_all();
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use platform_state::namespaces::prefix_of_job;
 use statemachine::offer::{Offer, Operation};
-use statemachine::{AgentId, Reason, Status, TaskId, TaskState, Time};
+use statemachine::{AgentId, Reason, Status, TaskId, TaskState};
 use task_orders::Order;
 use task_slots::Removal;
 
@@ -14,11 +14,12 @@ use crate::event::Event;
 use crate::host::JobLaunch;
 use crate::jobs::{
     Command, Ending, demand, end_of, gang_attempt, head, is_displaced, missing_parameter,
-    next_attempt, plan, strays,
+    next_attempt, plan,
 };
 use crate::model::{Attempt, DISK_LIMIT, EndCause, JobName, Owner, Verdict, Workload};
 use crate::placement::{Allocation, evacuation_of};
 use crate::volumes::newest;
+use crate::volumes::restore::{lost_end, stray_attempts};
 use crate::volumes::users::group_records;
 
 impl Step<'_> {
@@ -100,7 +101,7 @@ impl Step<'_> {
             Command::StopRun { job, run } => (job, Some(*run)),
             _ => return,
         };
-        let all = strays(&self.scheduler.state, self.host.view().cluster, job);
+        let all = stray_attempts(&self.scheduler.state, self.host.view().cluster, job);
         let covered = all.filter(|(_, run)| number.is_none_or(|it| it == *run));
         for task in covered.map(|(task, _)| task.clone()).collect::<Vec<_>>() {
             self.kill(&task);
@@ -214,10 +215,7 @@ impl Step<'_> {
         let ending = Ending {
             cause: EndCause::of(status),
             exit_code: reported.exit_code,
-            at: state
-                .restored_at
-                .and_then(|it| end_before(it, attempt.launched_at, status))
-                .unwrap_or(view.now),
+            at: lost_end(state, attempt.launched_at, status).unwrap_or(view.now),
             state: status.state,
             reason: status.reason,
             message: truncated(status.message.as_deref().unwrap_or_default()),
@@ -250,13 +248,4 @@ impl Step<'_> {
         self.record(&Event::GangTaskEnded { job: name, run: number, index, task, end });
         Some(())
     }
-}
-
-/// Returns when a task ended, if the history that a restore lost may have seen that. A restarted agent does not know that time.
-fn end_before(restored_at: Time, launched_at: Time, status: &Status) -> Option<Time> {
-    const AGENT_RESTARTED: Reason = Reason(12);
-    let is_unknown = status.reason == Some(AGENT_RESTARTED);
-    let at =
-        if is_unknown { status.at.min(Time(restored_at.0.saturating_sub(1))) } else { status.at };
-    Some(at.max(launched_at)).filter(|it| *it < restored_at)
 }

@@ -81,8 +81,9 @@ pub use self::health::HEALTH_CAUSE;
 pub use self::takeover::Switch;
 use crate::event::{Event, apply};
 use crate::host::Host;
-use crate::model::{Path, Receipt, State, Workload};
+use crate::model::{Path, Receipt, State, Timeline, Workload};
 use crate::services::{self, Command, Contacts, Rejection, Reply};
+use crate::volumes::restore::timeline;
 
 /// The session of the scheduler's framework. No stream has it, so the master drops its messages.
 pub const SESSION: Session = Session(u64::MAX);
@@ -168,13 +169,9 @@ impl Scheduler {
         self.agenda.survey.note_restore();
     }
 
-    /// Returns when the journal last resumed from a backup, also before that is recorded.
-    pub fn restored_at(&self, cluster: &statemachine::State) -> Option<Time> {
-        self.agenda
-            .survey
-            .is_restored
-            .then_some(cluster.cluster.elected_at)
-            .or(self.state.restored_at)
+    /// Returns the journal's timeline, also before its restore is recorded.
+    pub fn timeline(&self, cluster: &statemachine::State) -> Timeline {
+        timeline(&self.state, self.agenda.survey.is_restored.then_some(cluster.cluster.elected_at))
     }
 
     /// Decides a request without a principal, and records its events.

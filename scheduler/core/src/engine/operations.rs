@@ -26,7 +26,7 @@ impl Step<'_> {
             (&self.scheduler.state, view),
             submission,
             requester.clone(),
-            self.scheduler.restored_at(view.cluster),
+            self.scheduler.timeline(view.cluster),
         )?;
         self.perform(actions, &requester)?;
         self.advance_operation(number);
@@ -87,7 +87,7 @@ impl Step<'_> {
         };
         let (seed, view, state) = (self.host.random(), self.host.view(), &self.scheduler.state);
         let context = Context { state, view, seed, operation: &operation };
-        let Some(step) = operations::next(context, self.scheduler.restored_at(view.cluster)) else {
+        let Some(step) = operations::next(context, self.scheduler.timeline(view.cluster)) else {
             return;
         };
         self.take_step(&operation, step);

@@ -28,7 +28,7 @@ impl Step<'_> {
             seed,
             proposal,
             author,
-            self.scheduler.restored_at(view.cluster),
+            self.scheduler.timeline(view.cluster),
         )?;
         decision.events.iter().for_each(|event| self.record(event));
         let Reply::Release { number, is_new: true, .. } = decision.reply else {
@@ -116,7 +116,7 @@ impl Step<'_> {
             seed,
             project,
             release,
-            self.scheduler.restored_at(view.cluster),
+            self.scheduler.timeline(view.cluster),
         ) else {
             return false;
         };

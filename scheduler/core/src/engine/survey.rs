@@ -8,12 +8,11 @@ use statemachine::task::Acknowledge;
 
 use super::Step;
 use crate::event::Event;
-use crate::jobs::early_runs;
 use crate::model::{JobTask, VolumeRecord, Workload};
+use crate::volumes::restore::{confirmation, detection, early_runs, lost_history_end};
 use crate::volumes::tombstones;
 use crate::volumes::{
-    destroyed_namesake, former_frameworks, found_on, instance_of_task, locate_at, lost_history_end,
-    resembles,
+    destroyed_namesake, former_frameworks, found_on, instance_of_task, locate_at, resembles,
 };
 
 impl Step<'_> {
@@ -55,19 +54,19 @@ impl Step<'_> {
     }
 
     fn note_restore(&mut self, at: Time) {
-        if self.scheduler.state.restored_at < Some(at) {
-            self.record(&Event::RestoreDetected { at });
+        let events = detection(&self.scheduler.state, at);
+        for event in &events {
+            self.record(event);
+        }
+        if !events.is_empty() {
             self.revoke_join_tokens();
-            if !crate::planted("RestoreNeedsNoConfirmation") {
-                self.record(&Event::RestoreConfirmationRequired {});
-            }
         }
     }
 
     /// Ends the wait for the agents that a restored backup lacks.
     pub(super) fn confirm_restore(&mut self) {
-        if self.scheduler.state.is_restore_unconfirmed {
-            self.record(&Event::RestoreConfirmed {});
+        if let Some(event) = confirmation(&self.scheduler.state) {
+            self.record(&event);
         }
     }
 

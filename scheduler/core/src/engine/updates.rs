@@ -12,6 +12,7 @@ use crate::model::{Backoff, EndCause, Failure, Instance, Service, StopCause, Sto
 use crate::placement::reserved_by;
 use crate::services::health_failures;
 use crate::volumes::locate;
+use crate::volumes::restore::may_have_changed;
 
 /// The minimum delay after the master rejected a launch. Without it, one step would retry forever.
 const REJECTION_DELAY_MS: u64 = 1000;
@@ -174,7 +175,7 @@ impl Step<'_> {
         instance.is_gated
             && end.state.is_terminal()
             && !instance.is_adopted
-            && state.restored_at.is_none_or(|at| at < instance.launched_at)
+            && !may_have_changed(state, instance.launched_at)
             && !view.cluster.agents.contains_key(&instance.agent)
             && !view.cluster.gone_agents.contains_key(&instance.agent)
             && locate(view.cluster, instance).is_none()

@@ -11,6 +11,7 @@ use crate::model::{Instance, Path, Scale, Service, StopCause, Version, Workload}
 use crate::services::{
     awaits_first_start, is_discarded, is_given_up, is_unfenced, launched_version, return_order,
 };
+use crate::volumes::restore::may_have_changed;
 use crate::volumes::{
     Resize, adoptions, excess, former_tasks, instance_of_task, is_lost, locate, retention, strays,
 };
@@ -185,7 +186,6 @@ impl Step<'_> {
             return false;
         };
         let mut others = service.instances.values().filter(|it| !is_discarded(view, service, it));
-        state.restored_at.is_some_and(|it| service.current.at < it)
-            && others.all(|it| it.index != retained.index)
+        may_have_changed(state, service.current.at) && others.all(|it| it.index != retained.index)
     }
 }

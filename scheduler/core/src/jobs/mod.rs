@@ -9,7 +9,6 @@ mod iso8601;
 mod notices;
 mod plan;
 mod start;
-mod strays;
 mod trigger;
 mod waits;
 
@@ -25,7 +24,5 @@ pub use plan::{demand, head, launchable};
 pub(crate) use plan::{demand_of, disk_pauses, due_retries, next_attempt, plan};
 pub(crate) use start::missing_parameter;
 pub use start::{ACTIVE_RUNS_MAX, PARAMETER_BYTES_MAX};
-pub(crate) use strays::blocking_stray;
-pub(crate) use strays::{early_runs, strays};
 pub use trigger::COUNTED_SLOTS_MAX;
 pub use waits::{job_wait, run_wait};

@@ -6,8 +6,7 @@ use platform_state::images::Reference;
 use statemachine::{TaskId, TaskState, Time};
 
 use super::gang;
-use super::strays::{blocking_stray, may_have_continued, strays};
-use super::trigger::{fire, skip_until};
+use super::trigger::{fire, skip_lost};
 use crate::event::Event;
 use crate::host::View;
 use crate::model::{
@@ -15,6 +14,7 @@ use crate::model::{
 };
 use crate::placement::{Demand, Requirement, evacuation_of};
 use crate::volumes::rehearsal::is_withheld;
+use crate::volumes::restore::{blocking_stray, may_have_continued, stray_attempts};
 
 /// The number of due retries among which a launch seeks one that failed on another agent.
 const RETRIES_SEARCHED_MAX: usize = 256;
@@ -84,7 +84,7 @@ pub(crate) fn plan(state: &State, view: View<'_>, job: &Job) -> Plan {
     if let Some(next) = job.next {
         plan.reached(next, view.now);
     }
-    for (task, _) in strays(state, view.cluster, &job.name) {
+    for (task, _) in stray_attempts(state, view.cluster, &job.name) {
         plan.reached(view.now.after_ms(STRAY_CHECK_MS), view.now);
         if job.is_removed || job.spec.overlap == Overlap::Replace && head(job, view.now).is_some() {
             plan.kill.push(task.clone());
@@ -93,9 +93,7 @@ pub(crate) fn plan(state: &State, view: View<'_>, job: &Job) -> Plan {
     if job.is_removed && job.active.is_empty() {
         plan.events.push(Event::JobTerminated { job: job.name.clone() });
     } else if plan.events.is_empty() {
-        let restored_at =
-            state.restored_at.filter(|_| !crate::planted("SlotsRepeatedAfterRestore"));
-        let skipped = restored_at.and_then(|at| skip_until(job, at, view.now));
+        let skipped = skip_lost(state, job, view.now);
         plan.events = skipped.map_or_else(|| fire(state, job, view), |it| vec![it]);
     }
     plan

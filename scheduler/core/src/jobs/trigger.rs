@@ -13,6 +13,7 @@ use crate::model::{
     Job, JobName, Missed, Overlap, Round, Run, RunCause, RunOutcome, Skip, State, Trigger,
 };
 use crate::volumes::rehearsal::is_withheld;
+use crate::volumes::restore::{has_started_early, lost_slots};
 
 /// The maximum count of one skip. Counting more slots would stall the leader after a long outage.
 pub const COUNTED_SLOTS_MAX: u32 = 100;
@@ -32,7 +33,7 @@ pub(super) fn fire(state: &State, job: &Job, view: View<'_>) -> Vec<Event> {
                 let skip = Skip { first: slot, count: 1, is_overlap: false, at: now };
                 vec![skipped(job, skip, calendar.after(now))]
             }
-            Ok(calendar) if state.early_runs.contains(&(job.name.clone(), slot)) => {
+            Ok(calendar) if has_started_early(state, job, slot) => {
                 let skip = Skip { first: slot, count: 1, is_overlap: false, at: now };
                 vec![skipped(job, skip, calendar.after(slot))]
             }
@@ -79,16 +80,14 @@ fn trusts(job: &Job, parent: &Job) -> bool {
 }
 
 /// Skips the slots before a restore, because they may have run after the backup.
-pub(super) fn skip_until(job: &Job, restored_at: Time, now: Time) -> Option<Event> {
+pub(super) fn skip_lost(state: &State, job: &Job, now: Time) -> Option<Event> {
     let Trigger::Schedule(schedule) = &job.spec.trigger else { return None };
-    // A later definition gets its overdue slot, as on any cluster.
-    let is_restored = job.defined_at < restored_at && !job.spec.is_suspended;
-    let first = job.next.filter(|it| is_restored && *it < restored_at.min(now))?;
+    let (first, end) = lost_slots(state, job, now)?.into_inner();
     let calendar = Calendar::new(schedule).ok()?;
-    let slots = calendar.starting_at(Some(first)).take_while(|it| *it <= restored_at);
+    let slots = calendar.starting_at(Some(first)).take_while(|it| *it <= end);
     let count = slots.take(COUNTED_SLOTS_MAX as usize).count() as u32;
     let skip = Skip { first, count, is_overlap: false, at: now };
-    Some(skipped(job, skip, calendar.after(restored_at)))
+    Some(skipped(job, skip, calendar.after(end)))
 }
 
 /// Returns whether a slot is skipped. A schedule that outpaces its runs queues fewer of them than users may.

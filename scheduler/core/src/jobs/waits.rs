@@ -1,10 +1,10 @@
 //! Finds what a job or one of its runs waits for.
 
 use super::plan::{demand, head};
-use super::strays::blocking_stray;
 use crate::host::View;
 use crate::model::{Job, Run, State};
 use crate::preemption::explain_wait;
+use crate::volumes::restore::blocking_stray;
 use crate::waits::Wait;
 
 /// Returns why the next task of a job is not launched. If it waits for an agent, this evaluates every agent.

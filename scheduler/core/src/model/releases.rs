@@ -12,6 +12,7 @@ use super::job::{JobName, JobSpec};
 use super::operations::Plan;
 use super::service::Version;
 use super::spec::{Scale, Spec};
+use super::timeline::Timeline;
 
 /// The number of releases that a project retains, in addition to older ones that a rollback needs.
 pub const RELEASES_MAX: usize = 20;
@@ -126,8 +127,9 @@ pub struct Request {
     pub undoes: Option<Uuid>,
     /// The services that the project had when it was admitted.
     pub known: BTreeSet<Path>,
-    /// When the journal had last resumed from a backup at that time.
-    pub restored_at: Option<Time>,
+    /// The journal's timeline at that time.
+    #[serde(rename = "restored_at")]
+    pub timeline: Timeline,
     /// Its plan at that time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub plan: Option<Arc<Plan>>,

@@ -23,8 +23,8 @@ pub use self::request::{Admitted, admit};
 pub(crate) use self::request::{cancel, start, too_late};
 pub use self::wait::{Done, Wait};
 use crate::host::View;
-use crate::model::State;
 use crate::model::operations::{Operation, RetirementStage, Verdict, Work};
+use crate::model::{State, Timeline};
 use crate::services::Rejection;
 
 impl Work {
@@ -51,9 +51,9 @@ impl Work {
 }
 
 /// Returns what a running operation does now, if anything.
-pub(crate) fn next(context: Context<'_>, restored_at: Option<statemachine::Time>) -> Option<Move> {
+pub(crate) fn next(context: Context<'_>, timeline: Timeline) -> Option<Move> {
     // The lost part of the journal may have completed it, and the volumes may have later writes.
-    if context.operation.restored_at != restored_at {
+    if context.operation.timeline != timeline {
         let cause = "the masters were restored from a backup";
         return Some(Move::end(Verdict::Cancelled(cause.into())));
     }

@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use statemachine::Time;
 use statemachine::cluster::FeatureLevel;
 
 use super::driver::{Action, Context};
 use crate::event::Event;
 use crate::host::{Requester, View};
-use crate::model::State;
 use crate::model::operations::{Id, Operation, Plan, Submission, Target, Verdict, Work};
+use crate::model::{State, Timeline};
 use crate::services::Rejection;
 
 /// The maximum number of running operations with one target.
@@ -72,7 +71,7 @@ pub(crate) fn start(
     (state, view): (&State, View<'_>),
     submission: &Submission,
     Requester { principal: author, reason }: Requester,
-    restored_at: Option<Time>,
+    timeline: Timeline,
 ) -> Result<(u64, Vec<Action>), Rejection> {
     let Admitted { target, plan, work, earlier } = admit(state, view, submission)?;
     let number = state.operations.latest + 1;
@@ -95,7 +94,7 @@ pub(crate) fn start(
         plan,
         work,
         since: at,
-        restored_at,
+        timeline,
         verdict: None,
     });
     actions.push(Action::Record(Box::new(Event::OperationStarted { operation })));

@@ -12,7 +12,7 @@ use statemachine::{Role, TaskState};
 use crate::host::View;
 use crate::model::{Ground, Instance, Owner, Path, Scale, Service, State, Victim, Workload};
 use crate::placement::Demand;
-use crate::reconciliation::doubtful_until;
+use crate::volumes::restore::doubtful_until;
 
 /// A task, or the tasks of a group, which terminate together.
 #[derive(Debug)]

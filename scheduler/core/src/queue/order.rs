@@ -8,10 +8,11 @@ use statemachine::Time;
 
 use super::shares::{shared_total, used_by};
 use crate::host::View;
-use crate::jobs::{blocking_stray, head, launchable};
+use crate::jobs::{head, launchable};
 use crate::model::{Amounts, Job, Run, Service, Spec, State, Urgency, Workload};
 use crate::placement::Demand;
 use crate::services::{Hold, status};
+use crate::volumes::restore::blocking_stray;
 
 /// The maximum number of entries that are listed.
 pub(super) const ENTRIES_MAX: usize = 200;

@@ -12,7 +12,7 @@ use crate::event::Event;
 use crate::host::View;
 use crate::jobs;
 use crate::model::releases::{Definition, History, Kind, Release, Request, Snapshot, Stage};
-use crate::model::{Instance, JobName, Outcome, Path, Reply, Service, Spec, State, Uuid};
+use crate::model::{Instance, JobName, Outcome, Path, Reply, Service, Spec, State, Timeline, Uuid};
 use crate::services::{self, Change, Command, Rejection, monitor};
 
 /// What a release waits for before it changes anything.
@@ -107,13 +107,13 @@ pub(crate) fn next(
     seed: u64,
     project: &Path,
     number: u64,
-    restored_at: Option<Time>,
+    timeline: Timeline,
 ) -> Option<Move> {
     let history = state.projects.get(project)?;
     let release = history.get(number)?;
     let request = release.request.as_deref()?;
     // The lost part of the journal may have completed it, and the volumes may have later writes.
-    if request.restored_at != restored_at && !matches!(release.stage, Stage::Deploying(_)) {
+    if request.timeline != timeline && !matches!(release.stage, Stage::Deploying(_)) {
         return Some(Move::to(
             Stage::Cancelled("the masters were restored from a backup".into()),
             Vec::new(),

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use statemachine::Principal;
 use statemachine::cluster::FeatureLevel;
-use statemachine::{Principal, Time};
 
 use super::plan::plan;
 use super::progress::{deployment_of, running_steps};
@@ -12,28 +12,28 @@ use crate::event::{Event, apply};
 use crate::host::View;
 use crate::jobs;
 use crate::model::releases::{History, Kind, Request, Stage, is_alike};
-use crate::model::{Path, Reply, State};
+use crate::model::{Path, Reply, State, Timeline};
 use crate::services::{Decision, Proposal, Rejection, stage};
 use crate::stored::is_retranslated_as;
 
 /// The maximum number of a project's releases that have not ended.
 const ACTIVE_MAX: usize = 8;
 
-/// Validates a release, and returns the events that record it. `restored_at` is when the journal last resumed from a backup.
+/// Validates a release, and returns the events that record it.
 pub fn decide(
     state: &State,
     view: View<'_>,
     seed: u64,
     proposal: &Proposal,
     author: Option<&Principal>,
-    restored_at: Option<Time>,
+    timeline: Timeline,
 ) -> Result<Decision, Rejection> {
     let (staged, mut events) = stage(state, &proposal.contents)?;
     contents::check_versions(&staged, &proposal.request)?;
     if let Some(checkout) = &proposal.checkout {
         events.extend(checkouts::record(&staged, view, &proposal.project, checkout)?);
     }
-    let decision = decide_staged((state, &staged), view, seed, proposal, author, restored_at)?;
+    let decision = decide_staged((state, &staged), view, seed, proposal, author, timeline)?;
     events.extend(decision.events);
     Ok(Decision { events, ..decision })
 }
@@ -45,7 +45,7 @@ fn decide_staged(
     seed: u64,
     proposal: &Proposal,
     author: Option<&Principal>,
-    restored_at: Option<Time>,
+    timeline: Timeline,
 ) -> Result<Decision, Rejection> {
     let Proposal { project, kind, request, source, .. } = proposal;
     let deployment = deployment_of(state, view, seed, proposal.change(), author)?;
@@ -90,7 +90,7 @@ fn decide_staged(
     let known = state.project_services(project).map(|service| service.id.clone()).collect();
     let plan = (view.cluster.cluster.feature_level >= FeatureLevel::SAFE_DEFAULTS)
         .then(|| Arc::new(plan(before, view, proposal, &[deployment.events, of_jobs].concat())));
-    let request = Arc::new(Request { known, restored_at, plan, ..request.clone() });
+    let request = Arc::new(Request { known, timeline, plan, ..request.clone() });
     events.push(Event::ReleaseRequested {
         project: project.clone(),
         release: number,

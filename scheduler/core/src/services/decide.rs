@@ -12,6 +12,7 @@ use super::stop::{find, release, stop};
 use super::volumes::{assign, wipe};
 use crate::event::{Event, apply};
 use crate::model::{Deployment, Outcome, State, StopCause, Uuid};
+use crate::volumes::restore::confirmation;
 
 /// Decides a command without changing the state, so a dry run can use it too.
 pub fn decide(
@@ -52,9 +53,7 @@ pub fn decide(
         Command::Wipe(instances) => wipe(state, now, instances)?,
         Command::AssignVolumes { from, to, owner } => assign(state, (from, to), owner.as_ref())?,
         Command::AcceptVolumes(id) => super::volumes::accept(state, id)?,
-        Command::ConfirmRestore => {
-            state.is_restore_unconfirmed.then_some(Event::RestoreConfirmed {}).into_iter().collect()
-        }
+        Command::ConfirmRestore => confirmation(state).into_iter().collect(),
         Command::SetPreemptible { role, priority } => {
             vec![Event::PreemptibilitySet { role: role.clone(), priority: *priority }]
         }

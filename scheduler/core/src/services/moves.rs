@@ -7,6 +7,7 @@ use crate::host::View;
 use crate::model::{Instance, Move, Scale, Service, State, StopCause, Version, Workload};
 use crate::placement::{Demand, Requirement};
 use crate::template::{Backing, MountSource};
+use crate::volumes::restore::may_lack_hosts;
 
 /// The time in which a successor must be launched, and in which it must become healthy.
 const LAUNCH_TIMEOUT_MS: u64 = 30_000;
@@ -44,7 +45,7 @@ pub(crate) fn movable<'a>(
     let is_movable = service.rollout.is_none()
         && !service.is_removed
         && super::current_failure(service).is_none()
-        && !state.is_restore_unconfirmed
+        && !may_lack_hosts(state)
         && version.spec.update.maximum_surge_ppm > 0
         && version.spec.template.network.joined().is_none()
         && is_stateless(service, version)

@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use statemachine::AgentId;
 use statemachine::agent::Agent;
 use statemachine::resources::{Resource, Resources};
 use statemachine::task::Task;
-use statemachine::{AgentId, Time};
 
+use super::restore::lost_history_end;
 use crate::model::{Instance, Needs, Place, Service};
 use crate::placement::{match_volumes, reserved_by};
 
@@ -89,11 +90,6 @@ pub(crate) fn locate_at<'a>(
             || crate::planted("FormerCopyAdopted")
     });
     later.filter_map(|it| Holding::on(it, labels)).find(succeeds).or(recorded)
-}
-
-/// Returns the time of the restore that has lost history which an agent has seen.
-pub(crate) fn lost_history_end(cluster: &statemachine::State, agent: &Agent) -> Option<Time> {
-    cluster.cluster.epoch_that_skipped(agent.adoption?.position).map(|(at, _)| at)
 }
 
 /// Returns whether no agent has all volumes that a stateful instance ran with.

@@ -10,6 +10,7 @@ use statemachine::{AgentId, Time};
 use task_preparation::kept::{Place, copy_id};
 
 use super::listing::Listed;
+use super::restore::is_inferred;
 use super::transfers::is_connected;
 use super::units::{Part, Unit};
 use crate::host::View;
@@ -91,13 +92,9 @@ impl Kept {
 
     /// Returns whether restored masters have preferred another copy by inference, not through a restore of their own.
     pub fn is_unexplained(&self, state: &State) -> bool {
-        state.restored_at.is_some_and(|restored_at| {
-            !state.platform.backups.transfers.values().any(|it| {
-                it.at >= restored_at
-                    && !matches!(it.source, Source::Agent(_))
-                    && matches!(it.phase, Phase::Done(_))
-                    && it.volumes.iter().any(|(volume, _)| self.is_of(volume))
-            })
+        is_inferred(state, |it| {
+            !matches!(it.source, Source::Agent(_))
+                && it.volumes.iter().any(|(volume, _)| self.is_of(volume))
         })
     }
 

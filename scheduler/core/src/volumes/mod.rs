@@ -21,7 +21,7 @@ pub mod recovery;
 pub(crate) mod rehearsal;
 mod resize;
 pub mod restorable;
-pub(crate) mod restore;
+pub mod restore;
 pub(crate) mod targets;
 pub(crate) mod tombstones;
 pub mod transfers;
@@ -34,11 +34,11 @@ pub(crate) use adopt::{adoptions, kept_launch_count, retention, strays};
 pub use anonymous::replica_launch;
 pub(crate) use external::is_taken;
 pub use group::{group_volume_on, site};
-pub(crate) use holding::{Holding, free_index, is_lost, locate, locate_at, lost_history_end};
+pub(crate) use holding::{Holding, free_index, is_lost, locate, locate_at};
 pub use listing::{Listed, Stray, VolumeState, list, list_of, persistence_ids, stray_tasks};
 pub(crate) use name::{instance_of_task, named_owner, volume_id};
 pub use resize::Lack;
 pub(crate) use resize::{Resize, excess, host_ports};
 pub(crate) use restore::{
-    UNCONFIRMED, absent, destroyed_namesake, former_frameworks, former_tasks, found_on, resembles,
+    UNCONFIRMED, destroyed_namesake, former_frameworks, former_tasks, found_on, resembles,
 };

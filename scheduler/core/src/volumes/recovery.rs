@@ -3,6 +3,7 @@
 use platform_state::backups::{Command, Phase, Source, Transfer};
 use statemachine::Time;
 
+use super::restore::may_have_changed;
 use super::transfers::plan_restore;
 use super::units::{Part, Unit, units};
 use crate::model::State;
@@ -26,7 +27,7 @@ pub fn plan_recovery(state: &State, cluster: &statemachine::State, until: Time) 
     let (withheld, mut transfers): (Vec<_>, Vec<_>) = planned.into_iter().partition(is_withheld);
     let is_started = |planned: &Transfer| {
         let backups = &state.platform.backups;
-        let own = || backups.active().map(|it| it.1).filter(|it| Some(it.at) >= state.restored_at);
+        let own = || backups.active().map(|it| it.1).filter(|it| !may_have_changed(state, it.at));
         planned.volumes.iter().all(|(volume, _)| own().any(|it| it.has(volume)))
     };
     if cluster.agents.values().all(|it| it.connection.is_connected())

@@ -4,13 +4,14 @@
 
 use statemachine::Time;
 
+use super::restore::follows_restore;
 use crate::model::State;
 use crate::template::{Backing, Medium, Network, Template};
 
 /// Returns whether a rehearsal must not start a template that was defined at a time. A later definition is the operator's choice.
 pub(crate) fn is_withheld(state: &State, template: &Template, defined_at: Time) -> bool {
     state.platform.backups.is_rehearsal()
-        && state.restored_at.is_none_or(|at| defined_at < at)
+        && !follows_restore(state, defined_at)
         && (!is_confined(&template.network)
             || template.written_host_paths().next().is_some()
             || writes_remote_volume(template))

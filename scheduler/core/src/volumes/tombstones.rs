@@ -4,7 +4,8 @@ use platform_state::backups::Phase;
 use statemachine::agent::Agent;
 use statemachine::cluster::FeatureLevel;
 
-use super::holding::{Holding, lost_history_end};
+use super::holding::Holding;
+use super::restore::lost_history_end;
 use crate::event::Event;
 use crate::model::{State, Tombstone};
 

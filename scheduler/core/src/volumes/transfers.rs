@@ -13,8 +13,9 @@ use statemachine::task::Task;
 use statemachine::{AgentId, TaskId, Time};
 
 use super::group::writers;
-use super::holding::{locate_at, lost_history_end};
+use super::holding::locate_at;
 use super::matching::{Pairs, is_present, newest};
+use super::restore::{is_absent, lost_history_end, may_lack_events};
 use super::targets::{choose_target, silent_agents};
 use super::tombstones;
 use super::units::{Part, Purpose, Unit, owners};
@@ -264,11 +265,11 @@ pub(crate) fn former_copies(
     cluster: &statemachine::State,
 ) -> BTreeMap<(AgentId, Bytes), Vec<Resource>> {
     let located = owners(state)
-        .filter(|(_, it, _)| it.home.is_some() || state.restored_at.is_some())
+        .filter(|(_, it, _)| it.home.is_some() || may_lack_events(state))
         .filter_map(|(_, it, _)| Some((locate_at(cluster, it)?, it.home.is_some())));
     let holders: BTreeMap<&Bytes, (&Agent, bool)> = located
         .filter(|(it, _)| !state.platform.backups.holds(it.labels))
-        .filter(|(it, _)| state.restored_at.is_none_or(|at| !it.agent.is_absent_since(at)))
+        .filter(|(it, _)| !is_absent(state, it.agent))
         .map(|(it, has_home)| (it.labels, (it.agent, has_home)))
         .collect();
     // Without a home, only a transfer in a lost history explains a second copy. Otherwise, its host just has a new id.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use platform_state::backups::is_any_under;
 
+use super::restore::has_lost_hosts;
 use super::transfers::is_connected;
 use super::units::{Part, Purpose, Unit, accepts_unsaved};
 use crate::model::{Path, Service, Spec, State, Trigger, Workload};
@@ -145,16 +146,15 @@ pub fn unprotected(state: &State) -> Vec<Unprotected> {
 /// Returns whether the restore of the whole cluster has left a service without files that only its former hosts had, and
 /// no operator has restarted it since. A service with an anchor waits for that volume instead.
 pub(crate) fn lacks_unsaved_data(state: &State, service: &Service) -> bool {
-    let Some(at) = state.abandoned_at else { return false };
+    if !has_lost_hosts(state, service) {
+        return false;
+    }
     let spec = &service.current.spec;
     let has_anchor = spec.template.group_volumes().any(|it| {
         it.kind.unwrap_or_else(|| VolumeKind::of_unrecorded(&it.name, None)) == VolumeKind::Anchor
     }) || (spec.template.volumes.iter())
         .any(|it| VolumeKind::anchors_instance(&it.name, it.size as f64));
-    !has_anchor
-        && service.versions.values().any(|it| it.at <= at)
-        && service.versions.values().all(|it| it.restarted_at <= at)
-        && mounts(spec, true).iter().any(|(_, cause)| cause.is_on_host())
+    !has_anchor && mounts(spec, true).iter().any(|(_, cause)| cause.is_on_host())
 }
 
 /// Describes why a service waits that [`lacks_unsaved_data`].

@@ -25,6 +25,7 @@ pub use self::retirement::{
 pub use self::transition::{Fallback, Transition, Value};
 pub use self::work::{Backup, Drain, DrainOptions, DrainStage, Work};
 use super::id::Path;
+use super::timeline::Timeline;
 
 /// The number of ended operations that are retained.
 pub const ENDED_OPERATIONS_MAX: usize = 500;
@@ -42,8 +43,9 @@ pub struct Operation {
     pub work: Work,
     /// When it reached its current stage, or ended.
     pub since: Time,
-    /// When the journal had last resumed from a backup at its start.
-    pub restored_at: Option<Time>,
+    /// The journal's timeline at its start.
+    #[serde(rename = "restored_at")]
+    pub timeline: Timeline,
     pub verdict: Option<Verdict>,
 }
 

@@ -30,7 +30,7 @@ use super::versions::{current_failure, is_rescaled, launched_version, was_deploy
 use crate::host::View;
 use crate::model::{Path, Scale, Service, State, StopCause, Uuid, Version};
 use crate::placement::{Demand, Site, policy};
-use crate::reconciliation::doubtful_until;
+use crate::volumes::restore::doubtful_until;
 use crate::volumes::site;
 use crate::volumes::users::is_held;
 use crate::waits::Turn;

@@ -61,13 +61,6 @@ pub fn is_reconciled(state: &State, view: View<'_>) -> bool {
     creation_hold(state, view).is_none()
 }
 
-/// Returns whether restored masters cannot tell yet that an agent still holds a lease.
-pub(crate) fn lacks_lease(state: &State, view: View<'_>, name: &str, agent: AgentId) -> bool {
-    let lease = state.platform.failover.leases.get(name);
-    !is_reconciled(state, view)
-        && !lease.is_some_and(|it| it.holder == agent && Some(it.at) >= state.restored_at)
-}
-
 /// Describes the wait for a writer whose lease, and no operator, decides when it has stopped.
 pub(crate) fn lease_hold(agent: &str) -> String {
     format!(

@@ -12,7 +12,7 @@ mod successor;
 
 pub use attempts::stall_limit_ms;
 pub use backup::{latest_backup, next_backup};
-pub(crate) use fencing::{former_holder, is_abandoned, is_fenced, lacks_lease, lease_hold};
+pub(crate) use fencing::{former_holder, is_abandoned, is_fenced, lease_hold};
 pub use fencing::{has_diverged, is_reconciled};
 pub use obstacles::{impossibility, missing_masters, timestamp};
 pub use plan::{Readiness, describe, host_name, plan, readiness, records_details};

@@ -16,6 +16,7 @@ use super::successor::choose_successor;
 use crate::host::View;
 use crate::model::State;
 use crate::volumes::matching::newest;
+use crate::volumes::restore::may_lack_hosts;
 use crate::volumes::transfers::restore_of;
 use crate::volumes::units::{Part, Unit};
 
@@ -60,7 +61,7 @@ pub fn readiness<'a>(
     is_candidate: impl Fn(AgentId) -> bool,
 ) -> Result<Readiness<'a>, String> {
     let max_loss_ms = own.max_loss_ms().ok_or("it is stopped")?;
-    if state.is_restore_unconfirmed || state.platform.backups.is_rehearsal() {
+    if may_lack_hosts(state) || state.platform.backups.is_rehearsal() {
         return Err("the masters were restored; see `mesolith backup confirm-restore`".into());
     }
     objection(state, own.unit).map_or(Ok(()), Err)?;

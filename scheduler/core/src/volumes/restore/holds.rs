@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use statemachine::{AgentId, Time};
+use statemachine::AgentId;
 
+use super::history::{is_absent, lost_history_end};
+use super::reconciliation::RESTORE_GRACE_MS;
 use crate::host::View;
 use crate::model::{Generations, State};
-use crate::reconciliation::RESTORE_GRACE_MS;
-use crate::volumes::holding::{Holding, lost_history_end};
+use crate::volumes::holding::Holding;
 
 /// Why no empty volume is created after a restore, with the remedy.
 pub(crate) const UNCONFIRMED: &str = "the masters were restored, and a host that joined after their backup may have its data; \
@@ -27,15 +28,15 @@ pub(crate) enum CreationHold {
 pub(crate) fn creation_hold(state: &State, view: View<'_>) -> Option<CreationHold> {
     let unreported = state.restored_at.and_then(|at| {
         let is_recent = (at..at.after_ms(RESTORE_GRACE_MS)).contains(&view.now);
-        if is_recent { Some(None) } else { absent(view, at).map(Some) }
+        if is_recent { Some(None) } else { absent(state, view).map(Some) }
     });
     let unconfirmed = state.is_restore_unconfirmed.then_some(CreationHold::Unconfirmed);
     unreported.map(CreationHold::Unreported).or(unconfirmed)
 }
 
 /// Returns an agent that the backup has, and that has not reconnected.
-pub(crate) fn absent(view: View<'_>, restored_at: Time) -> Option<AgentId> {
-    view.cluster.agents.values().find(|it| it.is_absent_since(restored_at)).map(|it| it.id)
+pub(super) fn absent(state: &State, view: View<'_>) -> Option<AgentId> {
+    view.cluster.agents.values().find(|it| is_absent(state, it)).map(|it| it.id)
 }
 
 /// Returns an agent that has brought another copy of a reservation to restored masters, and has not reported its generations.

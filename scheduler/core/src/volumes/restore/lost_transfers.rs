@@ -6,15 +6,16 @@
 //! owner has reported none, or is given up.
 
 use bytes::Bytes;
-use platform_state::backups::{Phase, Source, Transfer};
+use platform_state::backups::{Source, Transfer};
 use statemachine::AgentId;
 use statemachine::agent::Agent;
 use statemachine::task::Task;
 
+use super::history::{is_inferred, lost_after, lost_history_end};
 use crate::host::View;
 use crate::model::{Place, State};
 use crate::placement::reserved_by;
-use crate::volumes::holding::{Holding, locate_at, lost_history_end};
+use crate::volumes::holding::{Holding, locate_at};
 use crate::volumes::name::{instance_of_task, is_group_volume};
 use crate::volumes::units::{Part, owners, units};
 
@@ -70,7 +71,7 @@ fn candidates<'a>(state: &'a State, view: View<'_>, agent: &Agent) -> Vec<(&'a B
 }
 
 /// Returns whether a task that is not being killed runs on an agent's copy of a part.
-pub(crate) fn is_used_on(view: View<'_>, agent: &Agent, part: &Part) -> bool {
+pub(super) fn is_used_on(view: View<'_>, agent: &Agent, part: &Part) -> bool {
     users(view, agent, part).any(|it| !it.state.is_terminal())
 }
 
@@ -96,18 +97,11 @@ fn users<'a>(view: View<'a>, agent: &'a Agent, part: &'a Part) -> impl Iterator<
 /// Returns whether an agent's former copy may have writes that the owner's lacks. Restored masters have only inferred the
 /// owner, so they rule that out only for the source of a move of their own.
 pub(crate) fn may_be_newer(state: &State, agent: AgentId, labels: &[u8]) -> bool {
-    state.restored_at.is_some_and(|restored_at| {
-        !state.platform.backups.transfers.values().any(|it| {
-            it.at >= restored_at
-                && it.source == Source::Agent(agent)
-                && it.includes(labels)
-                && matches!(it.phase, Phase::Done(_))
-        })
-    })
+    is_inferred(state, |it| it.source == Source::Agent(agent) && it.includes(labels))
 }
 
 /// Returns whether a transfer may have completed in the lost history. Repeating a restore would discard the writes since then.
 pub(crate) fn is_doubtful(state: &State, view: View<'_>, transfer: &Transfer) -> bool {
-    state.restored_at.is_some_and(|it| transfer.at < it && it <= view.now)
+    lost_after(state, transfer.at).is_some_and(|end| end <= view.now)
         && !crate::planted("LostRestoreRepeated")
 }

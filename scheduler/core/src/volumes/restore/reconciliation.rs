@@ -8,7 +8,7 @@ use crate::model::{Service, State};
 /// The time after its reconnection in which an agent reports the tasks that have ended meanwhile.
 const RECONCILIATION_MS: u64 = 2_000;
 /// The time after a restore in which agents that the backup lacks can register.
-pub(crate) const RESTORE_GRACE_MS: u64 = 10_000;
+pub(super) const RESTORE_GRACE_MS: u64 = 10_000;
 
 /// Returns until when a service may count instances as serving that have ended out of contact, or since a restored backup.
 pub(crate) fn doubtful_until(state: &State, view: View<'_>, service: &Service) -> Option<Time> {
