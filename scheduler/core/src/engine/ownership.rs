@@ -9,7 +9,7 @@ use statemachine::agent::{Agent, MarkGone};
 
 use super::Step;
 use crate::event::Event;
-use crate::model::{Instance, Place, Service, StopCause, Workload};
+use crate::model::{Instance, Place, Service, StopCause, VolumeRecord, Workload};
 use crate::volumes::driver::intact_source;
 use crate::volumes::restore::newer_copies;
 use crate::volumes::transfers::{has_backup, instances};
@@ -140,7 +140,8 @@ impl Step<'_> {
         }
         for record in state.retained.values().filter(|it| select(it.place())) {
             former.extend(record.labels.clone().map(|labels| (record.agent, labels)));
-            let retained = Arc::new(record.moved(agent.unwrap_or(record.agent), home.cloned()));
+            let (agent, home) = (agent.unwrap_or(record.agent), home.cloned());
+            let retained = Arc::new(VolumeRecord { agent, home, ..VolumeRecord::clone(record) });
             events.push(Event::VolumesRetained { retained });
         }
         for event in &events {

@@ -93,4 +93,4 @@ pub use tombstone::{TOMBSTONES_MAX, Tombstone};
 pub use trail::Trail;
 pub use trial::{Evidence, Responses, ServerErrors, Trial};
 pub use usage::UsageTotals;
-pub use volume_record::{LastLaunch, Mismatch, Place, VolumeOwner, VolumeRecord};
+pub use volume_record::{LastUse, Mismatch, Place, VolumeOwner, VolumeRecord};

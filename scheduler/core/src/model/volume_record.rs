@@ -3,14 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use statemachine::{AgentId, Principal, Role, TaskId, Time};
+use statemachine::{AgentId, Principal, Role, Time};
 
 use super::id::{Path, Uuid};
 use super::needs::Needs;
-use super::placement::Criterion;
-use super::readiness::ClosedPorts;
 use super::replica::Replica;
-use super::service::{Instance, Silence, Stopping};
+use super::service::{Instance, StopCause};
 use crate::template::VolumeKind;
 
 /// The volumes of one reservation. The module `stored` has its stored form.
@@ -43,7 +41,7 @@ pub struct VolumeRecord {
     pub is_found: bool,
     /// Whether an operator requested their destruction.
     pub is_discarded: bool,
-    pub last_launch: LastLaunch,
+    pub last_use: LastUse,
 }
 
 /// What volumes belong to.
@@ -57,20 +55,17 @@ pub enum VolumeOwner {
     Group,
 }
 
-/// What the instance that takes up retained volumes continues with. The fields are those of [`Instance`].
+/// What the instance that takes up retained volumes continues with.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LastLaunch {
-    pub incarnation: u32,
-    version: Time,
-    ports: Vec<u16>,
-    silence: Option<Silence>,
-    stopping: Option<Stopping>,
-    is_adopted: bool,
-    network_of: Option<TaskId>,
-    replica: Option<Replica>,
-    is_gated: bool,
-    grounds: Vec<Criterion>,
-    closed_ports: Option<Arc<ClosedPorts>>,
+pub struct LastUse {
+    /// The number of launches on them, so that no task id is repeated.
+    pub launches: u32,
+    /// The host ports in their reservation, in the order of the definition.
+    pub ports: Vec<u16>,
+    /// The container and the anonymous volumes that are kept beside them.
+    pub replica: Option<Replica>,
+    /// Whether the service was scaled below their instance.
+    pub is_surplus: bool,
 }
 
 /// Where the volumes of one reservation are, whatever they belong to.
@@ -99,25 +94,18 @@ impl Instance {
     }
 }
 
-impl LastLaunch {
-    /// Describes an instance of which only the number of launches is known.
-    pub(crate) fn counted(incarnation: u32) -> Self {
-        Self { incarnation, ..Self::default() }
+impl LastUse {
+    /// Describes volumes of which only the number of launches is known.
+    pub(crate) fn counted(launches: u32) -> Self {
+        Self { launches, ..Self::default() }
     }
 
     pub(crate) fn of(instance: &Instance) -> Self {
         Self {
-            incarnation: instance.incarnation,
-            version: instance.version,
+            launches: instance.incarnation,
             ports: instance.ports.clone(),
-            silence: instance.silence,
-            stopping: instance.stopping,
-            is_adopted: instance.is_adopted,
-            network_of: instance.network_of.clone(),
             replica: instance.replica,
-            is_gated: instance.is_gated,
-            grounds: instance.grounds.clone(),
-            closed_ports: instance.closed_ports.clone(),
+            is_surplus: instance.is_stopped_for(StopCause::Surplus),
         }
     }
 }
@@ -158,7 +146,7 @@ impl VolumeRecord {
             since,
             is_found: false,
             is_discarded: false,
-            last_launch: LastLaunch::counted(1),
+            last_use: LastUse::counted(1),
         }
     }
 
@@ -174,7 +162,7 @@ impl VolumeRecord {
             index: instance.index,
             labels: instance.reservation.clone(),
             home: instance.home.clone(),
-            last_launch: LastLaunch::of(instance),
+            last_use: LastUse::of(instance),
             ..Self::new(
                 (VolumeOwner::Instance, service),
                 principal,
@@ -191,30 +179,16 @@ impl VolumeRecord {
         Place { id: self.id, index: self.index, agent: self.agent, labels, home }
     }
 
-    /// Returns the record with another agent and home.
-    pub(crate) fn moved(&self, agent: AgentId, home: Option<Arc<str>>) -> Self {
-        let last_launch = LastLaunch { silence: None, ..self.last_launch.clone() };
-        Self { agent, home, last_launch, ..self.clone() }
-    }
-
-    /// Returns the stopped instance that has the volumes.
-    pub(crate) fn to_instance(&self) -> Instance {
-        let last = self.last_launch.clone();
+    /// Creates the stopped instance that takes up the volumes.
+    pub(crate) fn instance(&self, version: Time) -> Instance {
         Instance {
-            incarnation: last.incarnation,
-            ports: last.ports,
-            silence: last.silence,
-            stopping: last.stopping,
-            is_adopted: last.is_adopted,
-            network_of: last.network_of,
-            replica: last.replica,
-            is_gated: last.is_gated,
-            grounds: last.grounds,
-            closed_ports: last.closed_ports,
+            incarnation: self.last_use.launches,
+            ports: self.last_use.ports.clone(),
+            replica: self.last_use.replica,
             reservation: self.labels.clone(),
             index: self.index,
             home: self.home.clone(),
-            ..Instance::new(self.id, self.agent, last.version, self.since)
+            ..Instance::new(self.id, self.agent, version, self.since)
         }
     }
 

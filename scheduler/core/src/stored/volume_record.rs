@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use statemachine::{Principal, Role};
 
-use crate::model::{Instance, LastLaunch, Path, VolumeOwner, VolumeRecord};
+use crate::model::{Instance, LastUse, Path, StopCause, Stopping, VolumeOwner, VolumeRecord};
 use crate::template::{VolumeKind, is_default};
 
 #[derive(Serialize, Deserialize)]
@@ -27,12 +27,15 @@ struct StoredRecord {
 
 impl Serialize for VolumeRecord {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        // The form requires a version, and has further fields of an instance. No release reads those.
+        let stopping =
+            self.last_use.is_surplus.then(|| Stopping::new(StopCause::Surplus, self.since));
         let stored = StoredRecord {
             service: self.service.clone(),
             owner: self.principal.clone(),
             role: self.role.clone(),
             volumes: self.volumes.clone(),
-            instance: self.to_instance(),
+            instance: Instance { stopping, is_adopted: self.is_found, ..self.instance(self.since) },
             is_found: self.is_found,
             is_discarded: self.is_discarded,
             is_group: self.owner == VolumeOwner::Group,
@@ -47,7 +50,7 @@ impl<'de> Deserialize<'de> for VolumeRecord {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let stored = StoredRecord::deserialize(deserializer)?;
         Ok(Self {
-            last_launch: LastLaunch::of(&stored.instance),
+            last_use: LastUse::of(&stored.instance),
             id: stored.instance.id,
             owner: if stored.is_group { VolumeOwner::Group } else { VolumeOwner::Service },
             service: stored.service,
@@ -64,5 +67,58 @@ impl<'de> Deserialize<'de> for VolumeRecord {
             is_found: stored.is_found,
             is_discarded: stored.is_discarded,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use statemachine::{AgentId, Time};
+
+    use super::*;
+    use crate::model::{Replica, Uuid};
+    use crate::testing::path;
+
+    fn stored(instance: Instance, name: &str, is_group: bool) -> StoredRecord {
+        StoredRecord {
+            service: path("shop"),
+            owner: None,
+            role: "svc".into(),
+            volumes: vec![name.into()],
+            instance,
+            is_found: false,
+            is_discarded: false,
+            is_group,
+            origin: None,
+            kind: None,
+        }
+    }
+
+    fn decoded(value: &impl Serialize) -> VolumeRecord {
+        rmp_serde::from_slice(&rmp_serde::to_vec_named(value).expect("bytes")).expect("a record")
+    }
+
+    #[test]
+    fn a_record_keeps_only_what_the_next_instance_continues_with() {
+        let id = Uuid::new(1, Time(2));
+        let next = Instance {
+            incarnation: 7,
+            ports: vec![31_000],
+            replica: Some(Replica::new(Uuid::new(3, Time(2)), 1, Time(2))),
+            reservation: Some("labels".into()),
+            index: Some(4),
+            home: Some("host2".into()),
+            ..Instance::new(id, AgentId(1), Time(9), Time(5))
+        };
+        let former = Instance {
+            version: Time(3),
+            stopping: Some(Stopping::new(StopCause::Surplus, Time(6))),
+            is_gated: true,
+            network_of: Some("vpn".into()),
+            ..next.clone()
+        };
+        let record = decoded(&stored(former, "data", false));
+        assert!(record.last_use.is_surplus);
+        assert_eq!(record.instance(Time(9)), next);
+        assert_eq!(decoded(&record), record);
     }
 }

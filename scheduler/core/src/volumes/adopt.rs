@@ -7,7 +7,7 @@ use statemachine::TaskKey;
 use statemachine::resources::Resources;
 use statemachine::task::Task;
 
-use super::holding::{Holding, free_indexes, is_lost, locate};
+use super::holding::{Holding, free_indexes, is_lost, locate, locate_at};
 use super::name::instance_of_task;
 use super::resize::host_ports;
 use crate::event::Event;
@@ -23,9 +23,7 @@ pub(crate) fn kept_launch_count(state: &State, event: &Event) -> Option<Event> {
         Event::InstanceRemoved { service, instance } => {
             state.services.get(service)?.instances.get(instance)?.incarnation
         }
-        Event::ReservationReleased { instance } => {
-            state.retained.get(instance)?.last_launch.incarnation
-        }
+        Event::ReservationReleased { instance } => state.retained.get(instance)?.last_use.launches,
         _ => return None,
     };
     (launches > state.kept_launch_count.unwrap_or(1)).then_some(Event::LaunchCountKept { launches })
@@ -128,19 +126,18 @@ fn take_up(
     let suits = |it: &&Arc<VolumeRecord>| {
         it.is_for(&service.id) && it.mismatch(&target.spec.needs, service.owner.as_ref()).is_none()
     };
-    let is_used = |it: &Instance| locate(cluster, it).is_some_and(Holding::is_used);
-    let mut candidates: Vec<Instance> =
-        state.retained.values().filter(suits).map(|it| it.to_instance()).collect();
-    candidates
-        .sort_by_cached_key(|it| (!is_used(it), it.is_stopped_for(StopCause::Surplus), it.index));
-    for candidate in candidates.iter().filter(|_| !crate::planted("FoundVolumesIgnored")) {
+    let is_used = |it: &VolumeRecord| locate_at(cluster, it.place()).is_some_and(Holding::is_used);
+    let mut candidates: Vec<&VolumeRecord> =
+        state.retained.values().filter(suits).map(AsRef::as_ref).collect();
+    candidates.sort_by_cached_key(|it| (!is_used(it), it.last_use.is_surplus, it.index));
+    for candidate in candidates.into_iter().filter(|_| !crate::planted("FoundVolumesIgnored")) {
         let mut instances = service.instances.values();
         match instances.find(|it| it.index.is_some() && it.index == candidate.index) {
             None if service.instances.len() < desired as usize => {
-                let agent = locate(cluster, candidate).map_or(candidate.agent, |it| it.agent.id);
-                let (version, is_adopted, stopping) = (target.at, true, None);
+                let holding = locate_at(cluster, candidate.place());
+                let agent = holding.map_or(candidate.agent, |it| it.agent.id);
                 let instance =
-                    Instance { version, agent, stopping, is_adopted, ..candidate.clone() };
+                    Instance { agent, is_adopted: true, ..candidate.instance(target.at) };
                 return vec![adopted(service, instance)];
             }
             // An operator replaced the instance after the backup.

@@ -6,7 +6,7 @@ use statemachine::Time;
 use statemachine::agent::Agent;
 use task_preparation::volume::{Owner, Record};
 
-use crate::model::{LastLaunch, Path, State, Uuid, VolumeOwner, VolumeRecord};
+use crate::model::{LastUse, Path, State, Uuid, VolumeOwner, VolumeRecord};
 use crate::placement::volume_name;
 use crate::volumes::group::find;
 use crate::volumes::holding::{Holding, locate_at};
@@ -43,7 +43,7 @@ pub(crate) fn found_on(
             labels: Some(reservation.labels.clone()),
             home: None,
             since: Time(0),
-            last_launch: LastLaunch::counted(state.kept_launch_count.unwrap_or(1)),
+            last_use: LastUse::counted(state.kept_launch_count.unwrap_or(1)),
             is_found: true,
             is_discarded: false,
             owner: if is_group { VolumeOwner::Group } else { VolumeOwner::Service },
