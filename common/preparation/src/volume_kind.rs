@@ -68,9 +68,4 @@ impl VolumeKind {
         let mut kinds = [Self::File, Self::Directory, Self::Anonymous].into_iter();
         kinds.find(|kind| name.ends_with(kind.suffix())).unwrap_or(Self::Named)
     }
-
-    /// Derives the name of the service whose replica had such a volume, given the volume's UUID.
-    pub fn service_of_unrecorded<'a>(name: &'a str, id: &str) -> Option<&'a str> {
-        Some(name.strip_suffix(&format!("-{id:.8}{ANONYMOUS_SUFFIX}"))?.rsplit_once('-')?.0)
-    }
 }

@@ -9,7 +9,7 @@ use statemachine::agent::Agent;
 use statemachine::allocator::{Exclusions, ProposeOffers};
 use statemachine::framework::Description;
 use statemachine::offer::Operation;
-use statemachine::resources::Resources;
+use statemachine::resources::{Resource, Resources};
 use statemachine::task::Task;
 use statemachine::{
     AgentId, Command, FrameworkId, LeaderSettings, Principal, Rejection, Reply, Role, Status, Time,
@@ -198,6 +198,8 @@ pub struct JobLaunch<'a> {
     pub resources: &'a Resources,
     /// The lowest generation that it may mount of each volume, by the persistence id.
     pub generations: &'a BTreeMap<String, u64>,
+    /// The group volumes that it mounts and that its agent has, by their names.
+    pub group_volumes: &'a BTreeMap<&'a str, &'a Resource>,
     /// The agents of a gang's tasks, by rank. Empty for other runs.
     pub peers: &'a [AgentId],
     /// The host port that is allocated to a gang's rank 0.
@@ -227,6 +229,8 @@ pub struct Launch<'a> {
     pub instance: &'a Instance,
     /// The lowest generation that it may mount of each volume, by the persistence id.
     pub generations: &'a BTreeMap<String, u64>,
+    /// The group volumes that it mounts and that its agent has, by their names.
+    pub group_volumes: &'a BTreeMap<&'a str, &'a Resource>,
     /// The resources of each task.
     pub tasks: &'a [Resources],
     /// The resources of the executor, if the definition has one.

@@ -1,5 +1,7 @@
 //! Renders commands, images, networks and mounts.
 
+use std::collections::BTreeMap;
+
 use platform_state::secrets::normalize;
 use protocol::v1::container_info::{self, DockerInfo, MesosInfo, docker_info};
 use protocol::v1::volume::{self, source};
@@ -10,6 +12,7 @@ use scheduler_core::template::{
     MountSource, NamedNetwork, Network, Parameter, Runtime, Seccomp, Template,
 };
 use statemachine::agent::Agent;
+use statemachine::resources::Resource;
 
 use crate::ports::BoundPort;
 
@@ -32,6 +35,7 @@ pub(crate) struct Shared<'a> {
     /// Identifies the service or job on the cluster network.
     pub(crate) workload: String,
     pub(crate) agent: Option<&'a Agent>,
+    pub(crate) group_volumes: &'a BTreeMap<&'a str, &'a Resource>,
     /// The number of the instance, from 1.
     pub(crate) slot: u32,
     /// The host name of its containers, unless the agent chooses one.

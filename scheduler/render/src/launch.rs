@@ -99,6 +99,7 @@ fn shared_by_tasks<'a>(cluster: &'a State, launch: &Launch<'a>) -> Shared<'a> {
         ports: bind(&spec.template, &instance.ports),
         workload: launch.service.to_string(),
         agent: cluster.agents.get(&instance.agent).map(AsRef::as_ref),
+        group_volumes: launch.group_volumes,
         slot: instance.slot(),
         hostname: host_name(launch.service, spec, instance).filter(|_| has_name),
     }
@@ -122,6 +123,7 @@ pub fn attempt(
         ports: Vec::new(),
         workload: format!("job:{}", launch.job.name),
         agent: cluster.agents.get(&attempt.agent).map(AsRef::as_ref),
+        group_volumes: launch.group_volumes,
         slot: 1,
         hostname: None,
     };

@@ -5,7 +5,6 @@ use platform_state::secrets::normalize;
 use prost::Message;
 use protocol::v1;
 use scheduler_core::template::{Container, FileOwner, Hook, MountSource, Variable};
-use scheduler_core::volumes::group_volume_on;
 use task_launch::{CAPABILITY, Form, GroupVolume, LaunchMessage, Mount, Owner};
 
 use crate::container::Shared;
@@ -35,7 +34,7 @@ pub(crate) fn of(
         MountSource::File(_) | MountSource::Directory(_) => Some(Mount::Stored),
         // The agent rejects a volume without an id.
         MountSource::Group(volume) => {
-            let id = shared.agent.and_then(|agent| group_volume_on(agent, volume)?.volume_id());
+            let id = shared.group_volumes.get(volume.name.as_str()).and_then(|it| it.volume_id());
             let (role, id) = id.map_or_default(|(role, id)| (role.to_string(), id.to_string()));
             Some(Mount::Group(GroupVolume { role, id, no_copy: volume.no_copy }))
         }

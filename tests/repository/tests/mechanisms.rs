@@ -1,4 +1,4 @@
-//! Durable writes, disk scans and the consequences of a restore have one implementation each.
+//! Durable writes, disk scans, the import of volumes and the consequences of a restore have one implementation each.
 
 use crate::tree::{check, files, lines, root, shown};
 
@@ -78,4 +78,19 @@ fn only_one_module_knows_that_the_masters_were_restored() {
     for prefix in exempt {
         assert!(all.iter().any(|name| name.starts_with(prefix)), "{prefix} needs no exemption");
     }
+}
+
+#[test]
+fn only_the_import_derives_a_kind_from_the_name_of_a_volume() {
+    let exempt = [
+        "scheduler/core/src/stored/",
+        // A definition may omit the kind, and the list of volumes then omits it too.
+        "scheduler/core/src/template/storage.rs",
+        "scheduler/compose/src/translate/existing.rs",
+        // These validate the names that a Compose file chooses.
+        "scheduler/compose/src/translate/identity.rs",
+        "scheduler/compose/src/translate/local_paths.rs",
+    ];
+    let found = sources_where(&exempt, |code| code.contains("::of_unrecorded("));
+    check("read the kind from the volume's record", &found);
 }

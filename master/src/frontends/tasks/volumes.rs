@@ -78,8 +78,7 @@ pub(super) async fn handle(
             return Err(ApiError::Conflict("No task uses the volume".into()));
         }
         (&Method::POST, ["keep"], _) => {
-            let path =
-                volume.origin.as_deref().filter(|_| volume.kind == Some(VolumeKind::HostPath));
+            let path = volume.origin.as_deref().filter(|_| volume.kind == VolumeKind::HostPath);
             let (file, path) =
                 (pair("file", &parameter("file")), pair("hostPath", path.unwrap_or_default()));
             link.send(

@@ -109,6 +109,7 @@ fn a_task_has_the_arguments_of_its_run_and_chronos_variables() {
         peers: &[],
         gang_port: None,
         generations: &std::collections::BTreeMap::new(),
+        group_volumes: &std::collections::BTreeMap::new(),
         namespace_created: None,
         framework,
         substitute_user: None,

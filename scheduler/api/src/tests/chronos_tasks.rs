@@ -27,6 +27,7 @@ fn task(mut job: Value, query: &str) -> Value {
         peers: &[],
         gang_port: None,
         generations: &std::collections::BTreeMap::new(),
+        group_volumes: &std::collections::BTreeMap::new(),
         namespace_created: None,
         framework,
         job,

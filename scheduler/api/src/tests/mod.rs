@@ -184,6 +184,7 @@ impl Client {
             version: &service.current,
             instance,
             generations: &std::collections::BTreeMap::new(),
+            group_volumes: &std::collections::BTreeMap::new(),
             tasks: &none,
             executor: service.current.spec.needs.executor.map(|_| &none[0]),
         };

@@ -39,8 +39,12 @@ pub(crate) fn volume(context: Context<'_>, volume: &Listed) -> types::Volume {
         },
         retained: volume.is_retained,
         shared: volume.is_group,
-        origin: volume.origin.clone(),
-        kind: volume.kind,
+        origin: volume
+            .origin
+            .clone()
+            .or_else(|| volume.replica_of.as_ref().map(ToString::to_string)),
+        // Compose copies this into the definitions that mount the volume, so an imported kind would restart them.
+        kind: volume.stated_kind.or(volume.replica_of.as_ref().map(|_| volume.kind)),
         generation: generations.map(|it| it.newest),
         copy: scheduler_core::volumes::kept::copy_of(context.state, context.view.cluster, volume),
     }

@@ -169,10 +169,7 @@ fn released_as_copy(
         .as_ref()
         .filter(|base| base.has(crate::load::Input::Path { service, source, target }))?;
     Some(match context.deployed_at(service, target)? {
-        MountSource::Group(volume) => {
-            volume.kind.unwrap_or_else(|| VolumeKind::of_unrecorded(&volume.name, None))
-                == VolumeKind::Anonymous
-        }
+        MountSource::Group(volume) => volume.kind() == VolumeKind::Anonymous,
         other => matches!(other, MountSource::File(_) | MountSource::Directory(_)),
     })
 }

@@ -17,7 +17,6 @@ use super::vacancies::Vacancies;
 use crate::event::Event;
 use crate::model::{JobName, Owner, Path, Spec, State, Uuid, Version, Workload};
 use crate::placement::Demand;
-use crate::volumes::anonymous::origin;
 
 /// The interval at which all waiting instances search again, to notice changes that have no event. Each class
 /// adds a millisecond.
@@ -283,8 +282,9 @@ impl Agenda {
                 self.sweeps.extend(stateful.map(|it| it.agent));
             }
             Event::VolumesRetained { retained } => {
-                self.workloads
-                    .extend(origin(retained).map(|(service, _)| Workload::Service(service)));
+                self.workloads.extend(
+                    retained.replica.clone().map(|(service, _)| Workload::Service(service)),
+                );
             }
             _ => {}
         }

@@ -17,10 +17,13 @@ use crate::placement::{
 };
 use crate::queue::eventual_copies;
 use crate::services::{Rejection, volume_owner};
+use crate::stored::identify;
 use crate::template::GroupVolume;
-use crate::volumes::group::{agent_of, companions, find, group_of, missing, records, users};
+use crate::volumes::group::{
+    agent_of, companions, find, group_of, missing, namesakes, records, users,
+};
 use crate::volumes::members::member_agents;
-use crate::volumes::{group_volume_on, site};
+use crate::volumes::{Holding, site};
 
 /// The interval at which a workload that waits looks for its volumes again. They can move with any agent.
 const RECHECK_MS: u64 = 1000;
@@ -81,8 +84,8 @@ impl Step<'_> {
             let mut record = VolumeRecord::new(own, owner.as_ref(), &needs, place, now);
             let mounted = spec.template.group_volumes().find(|it| it.name == name);
             record.origin = mounted.and_then(|it| it.origin.clone());
-            record.kind = mounted.and_then(|volume| volume.kind);
-            if self.create_volume(record, &needs).is_none() {
+            record.stated_kind = mounted.and_then(|volume| volume.kind);
+            if self.create_volume(identify(record), &needs).is_none() {
                 return;
             }
         }
@@ -97,19 +100,18 @@ impl Step<'_> {
         let homes: Vec<AgentId> =
             records(state, group).filter_map(|it| agent_of(view, it)).collect();
         let members = member_agents(state, view, &spec.template);
+        // A discarded volume of the same name is destroyed first.
+        let former: Vec<_> =
+            lacking.keys().flat_map(|name| namesakes(state, group.as_str(), name)).collect();
         let suits = |agent: &&Arc<Agent>| {
-            // A discarded volume of the same name is destroyed first.
             let mut new =
                 spec.template.group_volumes().filter(|it| lacking.contains_key(&*it.name));
             !state.faults.contains_key(&agent.id)
                 && !agent.description.is_apache_mesos()
                 && eventual_copies((state, view), demand, agent) > 0
+                && former.iter().all(|labels| Holding::on(agent, labels).is_none())
                 && new.all(|it| {
-                    group_volume_on(agent, it).is_none()
-                        && it
-                            .host
-                            .as_deref()
-                            .is_none_or(|host| *host == *agent.description.hostname)
+                    it.host.as_deref().is_none_or(|host| *host == *agent.description.hostname)
                 })
         };
         let scorer = Scorer::new(state);

@@ -18,6 +18,7 @@ use crate::jobs::{
 };
 use crate::model::{Attempt, DISK_LIMIT, EndCause, JobName, Owner, Verdict, Workload};
 use crate::placement::{Allocation, evacuation_of};
+use crate::volumes::group::resources_on;
 use crate::volumes::newest;
 use crate::volumes::restore::{lost_end, stray_attempts};
 use crate::volumes::users::group_records;
@@ -172,6 +173,7 @@ impl Step<'_> {
             run: &run,
             attempt: &attempt,
             generations: &newest::required(state, places),
+            group_volumes: &resources_on((state, view.cluster), template, attempt.agent),
             may_be_slot,
             resources: allocation.tasks.first()?,
             peers,

@@ -12,6 +12,7 @@ use crate::host::Launch;
 use crate::model::{Instance, InstanceTask, Path, Uuid, Version, VolumeRecord, Workload};
 use crate::placement::Allocation;
 use crate::services::{keeps_containers, network_owner, replicas};
+use crate::volumes::group::resources_on;
 use crate::volumes::users::mounted;
 use crate::volumes::{free_index, newest};
 
@@ -171,6 +172,7 @@ impl Step<'_> {
             version,
             instance: &instance,
             generations: &newest::required(state, places),
+            group_volumes: &resources_on((state, view.cluster), &spec.template, offer.agent),
             tasks: &allocation.tasks,
             executor: allocation.executor.as_ref(),
         };

@@ -426,12 +426,12 @@ impl Step<'_> {
             .projects
             .extend(crate::releases::concerned(&self.scheduler.state, event));
         self.scheduler.failures.note(&self.scheduler.state, now, event);
-        let level = self.host.view().cluster.cluster.feature_level;
-        let notice = crate::jobs::notice(&self.scheduler.state, (now, level), event);
+        let cluster = self.host.view().cluster;
+        let level = cluster.cluster.feature_level;
+        let notice = crate::jobs::notice((&self.scheduler.state, cluster), (now, level), event);
         let launch_count = crate::volumes::kept_launch_count(&self.scheduler.state, event);
         let homes = services::home_records(&self.scheduler.state, self.host.view(), event);
         let (advanced, accepted) = (self.advanced_by(event), self.accepted_by(event));
-        let cluster = self.host.view().cluster;
         let tombstone =
             crate::volumes::tombstones::following(&self.scheduler.state, cluster, event);
         apply(&mut self.scheduler.state, now, event);

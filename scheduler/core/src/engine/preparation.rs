@@ -16,6 +16,7 @@ use crate::host::Launch;
 use crate::model::{Amounts, Instance, InstanceTask, Path, Service, Uuid, Version, Workload};
 use crate::placement::Site;
 use crate::services::{Plan, Rejection, prepared_task, replaced_by, successor};
+use crate::volumes::group::resources_on;
 use crate::volumes::site;
 use crate::volumes::transfers::instances;
 
@@ -214,6 +215,11 @@ impl Step<'_> {
             version,
             instance: &instance,
             generations: &std::collections::BTreeMap::new(),
+            group_volumes: &resources_on(
+                (&self.scheduler.state, view.cluster),
+                &version.spec.template,
+                agent,
+            ),
             tasks: &tasks,
             executor: executor.as_ref(),
         };

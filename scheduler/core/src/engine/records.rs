@@ -15,7 +15,7 @@ use crate::event::Event;
 use crate::model::{Generations, Instance, Path, State, Uuid, VolumeOwner, VolumeRecord};
 use crate::volumes::group::writers;
 use crate::volumes::users::{group_records, mounted};
-use crate::volumes::{Holding, anonymous, locate_at, newest, restore};
+use crate::volumes::{Holding, locate_at, newest, restore};
 
 const GENERATION_MIN_MS: u64 = 60_000;
 const GENERATION_MAX_MS: u64 = 600_000;
@@ -152,7 +152,7 @@ impl Step<'_> {
                 id: volume.to_string(),
                 role: role.to_string(),
                 owner: owner_of(&record),
-                kind: record.kind,
+                kind: record.stated_kind,
                 origin: record.origin.clone(),
                 host: holding.agent.description.hostname.to_string(),
                 generation: known.map_or(1, Generations::next),
@@ -216,8 +216,8 @@ fn generations<'a>(state: &'a State, reservation: Uuid, volume: &str) -> Option<
 
 fn owner_of(record: &VolumeRecord) -> Owner {
     let path = record.service.to_string();
-    match anonymous::origin(record) {
-        Some((service, number)) => Owner::Replica { service: service.to_string(), number },
+    match &record.replica {
+        Some((service, number)) => Owner::Replica { service: service.to_string(), number: *number },
         None if record.owner == VolumeOwner::Group => Owner::Group { group: path },
         None => Owner::Instance { service: path, index: record.index },
     }

@@ -17,7 +17,6 @@ use crate::services::{
     Treatment, is_rolling_back, keeps_containers, launched_version, replicas, volume_owner,
 };
 use crate::template::VolumeKind;
-use crate::volumes::anonymous::origin;
 use crate::volumes::group::records;
 use crate::volumes::replica_launch;
 
@@ -144,10 +143,13 @@ impl Step<'_> {
                 VOLUME_SIZE,
             );
             let (place, own) = ((replica.id, instance.agent), (VolumeOwner::Group, &group));
-            let mut record =
-                VolumeRecord::new(own, owner.as_ref(), &needs, place, replica.created_at);
-            (record.kind, record.origin) =
-                (Some(VolumeKind::Anonymous), Some(service.id.to_string()));
+            let record = VolumeRecord {
+                kind: VolumeKind::Anonymous,
+                stated_kind: Some(VolumeKind::Anonymous),
+                replica: Some((service.id.clone(), replica.number)),
+                origin: Some(service.id.to_string()),
+                ..VolumeRecord::new(own, owner.as_ref(), &needs, place, replica.created_at)
+            };
             let is_connected = view
                 .cluster
                 .agents
@@ -172,7 +174,7 @@ impl Step<'_> {
             .filter(|it| (it.is_found || is_rollback) && !it.is_discarded)
             .filter(|it| is_shared || version.spec.needs.volume_role().is_within(&it.role))
             .filter_map(|it| {
-                Some((Arc::clone(it), origin(it).filter(|(id, _)| *id == service.id)?.1))
+                Some((Arc::clone(it), it.replica.as_ref().filter(|(id, _)| *id == service.id)?.1))
             })
             .collect();
         candidates.sort_by_key(|(record, _)| Reverse(record.since));

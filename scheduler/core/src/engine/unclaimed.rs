@@ -7,7 +7,8 @@ use super::Step;
 use super::replicas::VOLUME_SIZE;
 use crate::model::{Needs, VolumeOwner, VolumeRecord, Workload};
 use crate::services::volume_owner;
-use crate::volumes::anonymous::parse_id;
+use crate::stored::identify;
+use crate::volumes::restore::unclaimed_data;
 
 impl Step<'_> {
     /// Creates the volumes of a report. The agent repeats it if that fails.
@@ -20,7 +21,7 @@ impl Step<'_> {
     }
 
     fn claim_volume(&mut self, agent: AgentId, id: &str, role: &str) -> Option<()> {
-        let (state, (service, replica, name)) = (&self.scheduler.state, parse_id(id)?);
+        let (state, (service, replica, name)) = (&self.scheduler.state, unclaimed_data(id)?);
         if state.is_known_reservation(replica) || role == "*" {
             return None;
         }
@@ -34,7 +35,7 @@ impl Step<'_> {
             is_found: defined.is_some(),
             ..VolumeRecord::new(own, owner.as_ref(), &needs, (replica, agent), Time(0))
         };
-        self.create_volume(record, &needs)?;
+        self.create_volume(identify(record), &needs)?;
         self.scheduler.agenda.workloads.insert(Workload::Service(service));
         Some(())
     }

@@ -19,7 +19,7 @@ const MESSAGE_CHARS_MAX: usize = 1000;
 /// Returns the event that queues the notification of `event`, which is about to be applied to `state`. Both commit in
 /// one entry, so no failover can separate them.
 pub(crate) fn notice(
-    state: &State,
+    (state, cluster): (&State, &statemachine::State),
     (now, level): (Time, FeatureLevel),
     event: &Event,
 ) -> Option<Event> {
@@ -54,10 +54,11 @@ pub(crate) fn notice(
             // Only the first of consecutive failures is reported.
             let subject =
                 subjects.iter().find(|it| !state.platform.backups.failures.contains_key(*it))?;
+            let volumes = crate::volumes::list(state, cluster);
+            let volume = volumes.iter().find(|it| it.persistence_id.as_ref() == Some(subject));
             Notification {
                 kind: Kind::BackupFailed,
-                workload: crate::volumes::named_owner(subject)
-                    .map_or_default(|it| it.as_str().into()),
+                workload: volume.map_or_default(|it| it.service.as_str().into()),
                 summary: "A backup has failed; see `mesolith backup status`.".into(),
                 message: Some(failure.cause.clone()),
                 ..Notification::default()

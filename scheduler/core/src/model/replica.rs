@@ -77,12 +77,4 @@ impl Replica {
         let (name, id) = (service.segments().next_back().unwrap_or_default(), self.id.to_string());
         format!("{name}-{}-{id:.8}{ANONYMOUS_SUFFIX}", self.number)
     }
-
-    /// Reverses [`Self::volume_name`] into the service and the number.
-    pub(crate) fn of_volume(group: &Path, id: Uuid, name: &str) -> Option<(Path, u32)> {
-        let (rest, start) = name.strip_suffix(ANONYMOUS_SUFFIX)?.rsplit_once('-')?;
-        let (service, number) =
-            rest.rsplit_once('-').filter(|_| id.to_string().get(..8) == Some(start))?;
-        Some((group.join(service).ok()?, number.parse().ok()?))
-    }
 }

@@ -25,8 +25,12 @@ pub struct VolumeRecord {
     pub role: Role,
     /// The names of the volumes.
     pub volumes: Vec<Arc<str>>,
-    /// What a group volume is for.
-    pub kind: Option<VolumeKind>,
+    /// What they are for. Only a group volume can be other than named.
+    pub kind: VolumeKind,
+    /// The kind in the definition that created a group volume. Without one, `kind` was imported from the name.
+    pub stated_kind: Option<VolumeKind>,
+    /// The service and the number of the replica whose anonymous volumes a group volume has.
+    pub replica: Option<(Path, u32)>,
     /// What a group volume stands for, from the definition that created it.
     pub origin: Option<String>,
     /// The agent that has them, or that had them last.
@@ -138,7 +142,9 @@ impl VolumeRecord {
             principal: principal.cloned(),
             role: needs.role.clone(),
             volumes: needs.volumes.iter().map(|volume| volume.name.clone()).collect(),
-            kind: None,
+            kind: VolumeKind::Named,
+            stated_kind: None,
+            replica: None,
             origin: None,
             agent,
             labels: None,

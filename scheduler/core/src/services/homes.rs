@@ -5,7 +5,6 @@ use platform_state::projects::{Command, Home, Record};
 use crate::event::Event;
 use crate::host::View;
 use crate::model::{Scale, Service, State};
-use crate::template::VolumeKind;
 
 /// Returns the events that an event causes if it removes such a service. `state` does not include it yet.
 pub(crate) fn home_records(state: &State, view: View<'_>, event: &Event) -> Vec<Event> {
@@ -24,14 +23,9 @@ pub(crate) fn home_records(state: &State, view: View<'_>, event: &Event) -> Vec<
 /// Describes a service that only its placement rules or its `homes` keep on its hosts. An anchor needs no record.
 fn home(view: View<'_>, service: &Service) -> Option<Home> {
     let spec = &service.current.spec;
-    let has_anchor = spec.template.volumes.iter().any(|it| it.name == VolumeKind::ANCHOR_PREFIX)
-        || spec.template.group_volumes().any(|volume| {
-            volume.kind.unwrap_or_else(|| VolumeKind::of_unrecorded(&volume.name, None))
-                == VolumeKind::Anchor
-        });
     let paths: Vec<String> = spec.template.written_host_paths().map(str::to_owned).collect();
     let is_bound = spec.has_homes() || !paths.is_empty() && !spec.needs.constraints.is_empty();
-    if !is_bound || has_anchor || service.current.scale == Scale::PerAgent {
+    if !is_bound || spec.template.has_anchor() || service.current.scale == Scale::PerAgent {
         return None;
     }
     let running = service.instances.values().map(|instance| instance.agent);

@@ -5,11 +5,13 @@
 //! - `record_jobs` recognizes the jobs that a new leader replaces with the records of projects.
 //! - `retranslation` keeps an unchanged Compose file from counting as a change after an upgrade.
 //! - `volume_record` converts the form in which every release stores such a record.
+//! - `volume_names` imports what that form, or a backup, has only in a volume's name.
 
 mod causes;
 mod origin;
 mod record_jobs;
 mod retranslation;
+mod volume_names;
 mod volume_record;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -17,6 +19,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 pub use self::origin::imply_origin;
 pub(crate) use self::record_jobs::{record_in, record_jobs};
 pub(crate) use self::retranslation::is_retranslated_as;
+pub(crate) use self::volume_names::{identify, is_saved_anchor, is_saved_as, replica_of};
 use crate::model::{AttemptEnd, Failure, Spec};
 
 /// Implements serde's traits for a type with `#[serde(remote = "Self")]`, so that `complete` sees each decoded value,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use statemachine::{Principal, Role};
 
+use super::volume_names::identify;
 use crate::model::{Instance, LastUse, Path, StopCause, Stopping, VolumeOwner, VolumeRecord};
 use crate::template::{VolumeKind, is_default};
 
@@ -40,7 +41,7 @@ impl Serialize for VolumeRecord {
             is_discarded: self.is_discarded,
             is_group: self.owner == VolumeOwner::Group,
             origin: self.origin.clone(),
-            kind: self.kind,
+            kind: self.stated_kind,
         };
         stored.serialize(serializer)
     }
@@ -49,7 +50,7 @@ impl Serialize for VolumeRecord {
 impl<'de> Deserialize<'de> for VolumeRecord {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let stored = StoredRecord::deserialize(deserializer)?;
-        Ok(Self {
+        Ok(identify(Self {
             last_use: LastUse::of(&stored.instance),
             id: stored.instance.id,
             owner: if stored.is_group { VolumeOwner::Group } else { VolumeOwner::Service },
@@ -58,7 +59,9 @@ impl<'de> Deserialize<'de> for VolumeRecord {
             principal: stored.owner,
             role: stored.role,
             volumes: stored.volumes,
-            kind: stored.kind,
+            kind: VolumeKind::Named,
+            stated_kind: stored.kind,
+            replica: None,
             origin: stored.origin,
             agent: stored.instance.agent,
             labels: stored.instance.reservation,
@@ -66,7 +69,7 @@ impl<'de> Deserialize<'de> for VolumeRecord {
             since: stored.instance.launched_at,
             is_found: stored.is_found,
             is_discarded: stored.is_discarded,
-        })
+        }))
     }
 }
 
@@ -120,5 +123,30 @@ mod tests {
         assert!(record.last_use.is_surplus);
         assert_eq!(record.instance(Time(9)), next);
         assert_eq!(decoded(&record), record);
+    }
+
+    #[test]
+    fn a_record_without_a_kind_is_identified_when_it_is_read() {
+        let id = Uuid::new(1, Time(2));
+        let of_replica = Replica::new(id, 2, Time(2)).volume_name(&path("shop/my-db"));
+        let of_other =
+            Replica::new(Uuid::new(8, Time(2)), 2, Time(2)).volume_name(&path("shop/db"));
+        for (name, is_group, stated, kind, replica) in [
+            ("data", true, None, VolumeKind::Named, None),
+            ("site.bind", true, None, VolumeKind::Directory, None),
+            ("site.bind", true, Some(VolumeKind::Named), VolumeKind::Named, None),
+            ("site.bind", false, None, VolumeKind::Named, None),
+            ("host-paths.db.bind", true, None, VolumeKind::Anchor, None),
+            (of_replica.as_str(), true, None, VolumeKind::Anonymous, Some((path("shop/my-db"), 2))),
+            (of_other.as_str(), true, None, VolumeKind::Anonymous, None),
+        ] {
+            let instance = Instance::new(id, AgentId(1), Time(5), Time(5));
+            let old = StoredRecord { kind: stated, ..stored(instance, name, is_group) };
+            let record = decoded(&old);
+            assert_eq!((record.kind, &record.replica), (kind, &replica), "{name}");
+            let bytes = [rmp_serde::to_vec_named(&record), rmp_serde::to_vec_named(&old)];
+            let [again, original] = bytes.map(|it| it.expect("bytes"));
+            assert_eq!(again, original, "{name}");
+        }
     }
 }

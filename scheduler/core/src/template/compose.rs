@@ -53,6 +53,12 @@ impl Template {
         })
     }
 
+    /// Returns whether it mounts an anchor, which keeps its instances on the agents of their host paths.
+    pub fn has_anchor(&self) -> bool {
+        self.group_volumes().any(|volume| volume.kind() == VolumeKind::Anchor)
+            || self.volumes.iter().any(|it| VolumeKind::anchors_instance(&it.name, it.size as f64))
+    }
+
     /// Returns whether a host mount, as Compose writes it, has such a path, and no volume keeps it on that agent. The
     /// result of applying stored events depends on this, so it does not cover other spellings.
     pub fn has_unanchored_host_paths(&self) -> bool {

@@ -159,6 +159,13 @@ pub struct GroupVolume {
     pub host: Option<String>,
 }
 
+impl GroupVolume {
+    /// Returns what it is for. A definition may leave that to the name.
+    pub fn kind(&self) -> VolumeKind {
+        self.kind.unwrap_or_else(|| VolumeKind::of_unrecorded(&self.name, self.origin.as_deref()))
+    }
+}
+
 /// An uploaded file in a directory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

@@ -245,7 +245,7 @@ fn restored_masters_read_the_kind_of_a_found_volume_from_its_record() {
     reconnect(&mut site.harness, &restore, 0..3);
     site.exchange();
     let found: Vec<_> = volumes(&site.harness).into_iter().map(|it| (it.kind, it.origin)).collect();
-    assert_eq!(found, vec![(Some(VolumeKind::HostPath), Some("/srv".to_owned())); 2]);
+    assert_eq!(found, vec![(VolumeKind::HostPath, Some("/srv".to_owned())); 2]);
 }
 
 #[test]

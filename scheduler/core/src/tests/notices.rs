@@ -106,7 +106,8 @@ fn a_failover_reports_its_lost_writes_whatever_the_webhook_selects() {
     };
     let event = failover::Event::FailoverCompleted { transfer: 1, failover: failover.into() };
     let (mut state, event) = (harness.state().clone(), Event::Platform(event.into()));
-    let notice = |level| jobs::notice(harness.state(), (Time(60_000), level), &event);
+    let notice =
+        |level| jobs::notice((harness.state(), harness.cluster()), (Time(60_000), level), &event);
     assert_eq!(notice(FeatureLevel::MINIMUM), None, "the previous release lacks this kind");
     crate::apply(&mut state, Time(60_000), &notice(FeatureLevel::LATEST).expect("a notification"));
     let mut pending = state.platform.webhooks.webhooks["ops"].pending.values();

@@ -4,30 +4,15 @@ use statemachine::AgentId;
 use task_preparation::replica::{ReplicaLaunch, ReplicaStatus};
 
 use super::holding::locate_at;
-use super::name::{group_volume_id, instance_of_volume};
-use crate::model::{
-    Instance, Path, Replica, Service, Spec, State, Uuid, VolumeOwner, VolumeRecord,
-};
-
-/// Returns the service and the number of the replica that a volume was created for.
-pub(crate) fn origin(record: &VolumeRecord) -> Option<(Path, u32)> {
-    let name = record.volumes.first().filter(|_| record.owner == VolumeOwner::Group)?;
-    Replica::of_volume(&record.service, record.id, name)
-}
-
-/// Parses the persistence id of a replica's volume into the service, the replica and the volume's name.
-pub(crate) fn parse_id(id: &str) -> Option<(Path, Uuid, &str)> {
-    let ((group, replica, _), name) = instance_of_volume(id).zip(id.split('#').nth(1))?;
-    let (service, _) = Replica::of_volume(&group, replica, name)?;
-    (group_volume_id(&group, replica, name) == id).then_some((service, replica, name))
-}
+use super::name::group_volume_id;
+use crate::model::{Instance, Path, Replica, Service, Spec, State, VolumeRecord};
 
 /// Returns the latest instance of the replica that has a volume.
 pub(crate) fn user<'a>(
     state: &'a State,
     record: &VolumeRecord,
 ) -> Option<(&'a Service, &'a Instance)> {
-    let service: &Service = state.services.get(&origin(record)?.0)?;
+    let service: &Service = state.services.get(&record.replica.as_ref()?.0)?;
     let (instance, _) = service.replicas().find(|(_, it)| it.id == record.id)?;
     Some((service, instance))
 }

@@ -3,21 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use statemachine::AgentId;
 use statemachine::agent::Agent;
 use statemachine::resources::{Resource, Scalar};
 use statemachine::task::Task;
 
 use super::anonymous;
-use super::holding::locate_at;
-use super::name::{instance_of_volume, is_group_volume};
+use super::holding::{Holding, locate_at};
 use super::restore::{CreationHold, UNCONFIRMED, creation_hold};
 use crate::host::View;
 use crate::model::{
     Amounts, Job, JobName, Needs, Path, Scale, Service, Spec, State, VolumeOwner, VolumeRecord,
     Workload, children_prefix,
 };
-use crate::placement::{Demand, Site, exceeded_limit, is_eligible, volume_name};
+use crate::placement::{Demand, Site, exceeded_limit, is_eligible};
 use crate::template::{GroupVolume, Template, VolumeKind};
 
 /// Returns the group whose volumes a template mounts.
@@ -47,16 +47,33 @@ pub(crate) fn find<'a>(
         .min_by_key(|it| it.is_found)
 }
 
-/// Returns the resource of a group volume on an agent. An agent has at most one with each name.
-pub fn group_volume_on<'a>(agent: &'a Agent, volume: &GroupVolume) -> Option<&'a Resource> {
-    let is_it = |(group, name): (Path, &str)| group.as_str() == volume.group && name == volume.name;
-    agent.total.iter().find(|it| group_and_name(it).is_some_and(is_it))
+/// Returns the resources of a template's group volumes on an agent, by their names.
+pub(crate) fn resources_on<'a>(
+    (state, cluster): (&'a State, &'a statemachine::State),
+    template: &'a Template,
+    agent: AgentId,
+) -> BTreeMap<&'a str, &'a Resource> {
+    let group = group_of(template);
+    let resource = |volume: &'a GroupVolume| {
+        let labels = find(state, group.as_ref()?, &volume.name)?.labels.as_ref()?;
+        let holding = Holding::on(cluster.agents.get(&agent)?, labels)?;
+        Some((volume.name.as_str(), holding.volumes().next()?))
+    };
+    template.group_volumes().filter_map(resource).collect()
 }
 
-/// Returns what a task finds a group volume by.
-pub(super) fn group_and_name(volume: &Resource) -> Option<(Path, &str)> {
-    let id = volume.volume_id().map(|(_, id)| id).filter(|id| is_group_volume(id))?;
-    Some((instance_of_volume(id)?.0, volume_name(volume)))
+/// Iterates over the labels of a group's volumes with a name, including the discarded ones. An agent has at most one of them.
+pub(crate) fn namesakes<'a>(
+    state: &'a State,
+    group: &'a str,
+    name: &'a str,
+) -> impl Iterator<Item = &'a Bytes> {
+    let own = state.retained.values().filter(move |record| {
+        record.owner == VolumeOwner::Group
+            && record.service.as_str() == group
+            && record.volumes.iter().any(|own| **own == *name)
+    });
+    own.filter_map(|record| record.labels.as_ref())
 }
 
 fn services<'a>(
@@ -297,7 +314,7 @@ fn holder<'a>(
     let group = &volume.service;
     let agent = agent_of(view, volume).and_then(|it| view.cluster.agents.get(&it));
     let agent = agent.ok_or_else(|| {
-        if volume.kind == Some(VolumeKind::Anchor) {
+        if volume.kind == VolumeKind::Anchor {
             return super::unprotected::lost_anchor_hold(group.as_str(), name);
         }
         format!(

@@ -34,7 +34,7 @@ pub enum Cause {
 
 /// Returns the id of the copy that the destruction of a volume leaves.
 pub fn copy_of(state: &State, cluster: &statemachine::State, volume: &Listed) -> Option<String> {
-    let has_data = !matches!(volume.kind, Some(VolumeKind::Anchor | VolumeKind::HostPath));
+    let has_data = !matches!(volume.kind, VolumeKind::Anchor | VolumeKind::HostPath);
     cluster.agents.get(&volume.agent).filter(|agent| has_data && policy(agent).keeps_copies())?;
     let id = volume.persistence_id.as_deref()?;
     // Only its record shows the agent that a volume from Marathon is the scheduler's.

@@ -41,7 +41,11 @@ pub struct Listed {
     pub is_group: bool,
     /// What a group volume stands for.
     pub origin: Option<String>,
-    pub kind: Option<VolumeKind>,
+    pub kind: VolumeKind,
+    /// See [`VolumeRecord::stated_kind`].
+    pub stated_kind: Option<VolumeKind>,
+    /// The service whose replica has, or had, its anonymous volumes in it.
+    pub replica_of: Option<Path>,
 }
 
 /// What a volume is used for.
@@ -156,6 +160,8 @@ fn describe(
         is_group: record.owner == VolumeOwner::Group,
         origin: record.origin.clone(),
         kind: record.kind,
+        stated_kind: record.stated_kind,
+        replica_of: record.replica.as_ref().map(|(service, _)| service.clone()),
     };
     let lost = lost.iter().cloned().map(named);
     let Some(holding) = locate_at(cluster, record.place()) else { return lost.collect() };

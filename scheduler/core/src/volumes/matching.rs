@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use platform_state::backups::{Backup, Phase, Source, Transfer, Volume};
 use statemachine::Time;
-use task_preparation::replica::ANONYMOUS_SUFFIX;
 
 use super::units::{Part, Unit};
 use crate::model::State;
+use crate::stored::is_saved_as;
 
 /// Volumes, each with its id in a backup.
 pub(super) type Pairs = Vec<(Volume, Arc<str>)>;
@@ -33,20 +33,11 @@ fn is_namesake(saved: &Volume, part: &Part) -> bool {
             || part.resources.iter().any(|it| it.role() == saved.resource.role()))
 }
 
-fn has_name(saved: &Volume, name: &str) -> bool {
-    // The name of an anonymous volume ends with the id of its replica.
-    fn stem(name: &str) -> Option<&str> {
-        Some(name.strip_suffix(ANONYMOUS_SUFFIX)?.rsplit_once('-')?.0)
-    }
-    *saved.name == *name
-        || !saved.owner.is_empty() && stem(name).is_some_and(|it| Some(it) == stem(&saved.name))
-}
-
 /// Returns whether a saved volume still exists, or a service has a successor for it.
 pub(super) fn is_present(saved: &Volume, units: &[Unit]) -> bool {
     parts(units).any(|part| {
         (is_own(saved, part) || !part.owner.is_empty() && is_namesake(saved, part))
-            && part.names.iter().any(|name| has_name(saved, name))
+            && part.names.iter().any(|name| is_saved_as(saved, name))
     })
 }
 
@@ -66,7 +57,7 @@ fn has_one_predecessor<'a>(
 /// Pairs the volumes of a part with their content in a backup.
 fn pair(part: &Part, backup: &Backup, accepts: fn(&Volume, &Part) -> bool) -> Pairs {
     let paired = backup.volumes().iter().filter(|it| accepts(it, part)).filter_map(|saved| {
-        let current = part.volumes().find(|it| has_name(saved, &it.name));
+        let current = part.volumes().find(|it| is_saved_as(saved, &it.name));
         let is_lost = part.agent.is_none() && is_own(saved, part);
         let volume = current.or_else(|| is_lost.then(|| part.describe(saved.resource.clone())))?;
         Some((volume, saved.id().into()))
@@ -88,7 +79,7 @@ pub(super) fn newest<'a>(
         // An unused volume has not replaced one that still exists.
         let is_rival = |it: &Volume| {
             is_namesake(it, part)
-                && part.names.iter().any(|name| has_name(it, name))
+                && part.names.iter().any(|name| is_saved_as(it, name))
                 && self::parts(units).any(|other| is_own(it, other))
         };
         !saved().any(|it| is_own(it, part) || part.users.is_empty() && is_rival(it))
@@ -134,7 +125,7 @@ pub fn recreated(
             let Some(part) = parts(units).find(|it| is_own(volume, it)) else { continue };
             let is_predecessor = |saved: &Volume| {
                 is_namesake(saved, part)
-                    && has_name(saved, &volume.name)
+                    && is_saved_as(saved, &volume.name)
                     && !parts(units).any(|other| is_own(saved, other))
             };
             let mut recent = backups.catalog.values().rev().filter(|it| it.at >= since);

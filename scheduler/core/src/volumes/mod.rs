@@ -33,10 +33,10 @@ pub(crate) mod users;
 pub(crate) use adopt::{adoptions, kept_launch_count, retention, strays};
 pub use anonymous::replica_launch;
 pub(crate) use external::is_taken;
-pub use group::{group_volume_on, site};
+pub use group::site;
 pub(crate) use holding::{Holding, free_index, is_lost, locate, locate_at};
 pub use listing::{Listed, Stray, VolumeState, list, list_of, persistence_ids, stray_tasks};
-pub(crate) use name::{instance_of_task, named_owner, volume_id};
+pub(crate) use name::{instance_of_task, volume_id};
 pub use resize::Lack;
 pub(crate) use resize::{Resize, excess, host_ports};
 pub(crate) use restore::{

@@ -9,7 +9,8 @@ use statemachine::agent::Agent;
 use statemachine::resources::{Disk, DiskKind, Name, Resource, Resources, Scalar};
 use task_preparation::replica::CAPABILITY;
 
-use super::group::group_and_name;
+use super::group::namesakes;
+use super::holding::Holding;
 use super::members::member_agents;
 use super::resize::port_ranges;
 use super::units::{Part, Unit};
@@ -121,13 +122,15 @@ fn has_namesake(state: &State, agent: &Agent, volume: &Volume) -> bool {
             && it.resource.volume_id() == volume.resource.volume_id()
     };
     let mut others = state.platform.backups.active().map(|it| it.1).filter(|it| !it.has(volume));
-    let name = group_and_name(&volume.resource);
-    let has_name = |it: &Resource| name.is_some() && group_and_name(it) == name;
+    let has_name = |it: &Volume| {
+        !it.owner.is_empty()
+            && (&it.owner, &it.name, it.index) == (&volume.owner, &volume.name, None)
+    };
     let brings_name = |it: &Transfer| {
-        it.phase.target() == Some(agent.id) && it.volumes.iter().any(|it| has_name(&it.0.resource))
+        it.phase.target() == Some(agent.id) && it.volumes.iter().any(|it| has_name(&it.0))
     };
     has_volume(agent, &volume.resource)
-        || agent.total.iter().any(has_name)
+        || namesakes(state, &volume.owner, &volume.name).any(|it| Holding::on(agent, it).is_some())
         || others.any(|it| {
             it.writes(agent.id, volume) || brings_name(it) || it.volumes.iter().any(belongs)
         })

@@ -23,7 +23,7 @@ use super::users::reservations;
 use crate::host::View;
 use crate::model::releases::Release;
 use crate::model::{Instance, Service, State, Workload};
-use crate::template::VolumeKind;
+use crate::stored::is_saved_anchor;
 
 pub(crate) fn is_connected(cluster: &statemachine::State, agent: AgentId) -> bool {
     cluster.agents.get(&agent).is_some_and(|it| it.connection.is_connected())
@@ -134,11 +134,8 @@ pub fn plan_return(
             }) || is_present(saved, units)
         };
         // An anchor without its files would start its users empty.
-        let is_anchor = |it: &Volume| {
-            !it.owner.is_empty() && VolumeKind::of_unrecorded(&it.name, None) == VolumeKind::Anchor
-        };
         let absent = backup.volumes().iter();
-        let absent = absent.filter(|it| is_wanted(it) && !is_known(it) && !is_anchor(it));
+        let absent = absent.filter(|it| is_wanted(it) && !is_known(it) && !is_saved_anchor(it));
         let pairs: Vec<_> = absent.map(|it| (it.clone(), it.id().into())).collect();
         transfers.extend((!pairs.is_empty()).then(|| restore_of(backup, pairs, Phase::Waiting)));
     }

@@ -9,6 +9,7 @@ use statemachine::AgentId;
 use statemachine::resources::Resource;
 
 use super::holding::locate_at;
+use super::restore::is_importable;
 use super::users::{group_records, reservations};
 use crate::model::{Path, Place, Spec, State, StopCause, Uuid, VolumeOwner, Workload};
 use crate::placement::{reserved_by, size, volume_name};
@@ -29,6 +30,8 @@ pub struct Part {
     pub labels: Bytes,
     pub owner: Arc<str>,
     pub index: Option<u32>,
+    /// Whether its owner is a group.
+    pub is_group: bool,
     /// The names in its definition.
     pub names: Vec<Arc<str>>,
     /// `None` if no agent has it.
@@ -218,6 +221,10 @@ pub fn units(state: &State, cluster: &statemachine::State) -> Vec<Unit> {
             labels: labels.clone(),
             owner: owner.as_str().into(),
             index: place.index,
+            is_group: state
+                .retained
+                .get(&place.id)
+                .is_some_and(|it| it.owner == VolumeOwner::Group),
             names,
             agent,
             resources,
@@ -276,8 +283,9 @@ fn purpose(state: &State, (owner, id): (&Path, Uuid), part: &Part) -> Purpose {
         all.find(|it| it.name == **name && it.kind == Some(VolumeKind::HostPath))?.origin.as_deref()
     };
     let origin = record.origin.as_deref();
-    let path = record.kind.map_or_else(mounted, |it| origin.filter(|_| it == VolumeKind::HostPath));
-    match (path, record.kind.unwrap_or_else(|| VolumeKind::of_unrecorded(name, origin))) {
+    let path =
+        record.stated_kind.map_or_else(mounted, |it| origin.filter(|_| it == VolumeKind::HostPath));
+    match (path, record.kind) {
         (Some(path), _) => Purpose::HostPath(path.into()),
         (None, VolumeKind::Anchor) => Purpose::Anchor,
         (None, kind) if kind.joins_tmpfs(name) => Purpose::Tmpfs,
@@ -296,7 +304,7 @@ fn of_frameworks(
             let Some((role, id)) = resource.volume_id() else { continue };
             let labels = resource.dynamic_reservation().map_or_default(|it| it.labels.clone());
             let is_released = state.releases.values().any(|it| reserved_by(resource, &it.labels));
-            if !own.contains_key(&labels) && !is_released && super::named_owner(id).is_none() {
+            if !own.contains_key(&labels) && !is_released && !is_importable(id) {
                 let part = Part {
                     labels,
                     names: vec![id.clone()],

@@ -8,7 +8,7 @@ use super::restore::has_lost_hosts;
 use super::transfers::is_connected;
 use super::units::{Part, Purpose, Unit, accepts_unsaved};
 use crate::model::{Path, Service, Spec, State, Trigger, Workload};
-use crate::template::{Backing, Medium, MountSource, VolumeKind};
+use crate::template::{Backing, Medium, MountSource};
 
 /// Why no backup has the files of a mount.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -146,15 +146,10 @@ pub fn unprotected(state: &State) -> Vec<Unprotected> {
 /// Returns whether the restore of the whole cluster has left a service without files that only its former hosts had, and
 /// no operator has restarted it since. A service with an anchor waits for that volume instead.
 pub(crate) fn lacks_unsaved_data(state: &State, service: &Service) -> bool {
-    if !has_lost_hosts(state, service) {
-        return false;
-    }
     let spec = &service.current.spec;
-    let has_anchor = spec.template.group_volumes().any(|it| {
-        it.kind.unwrap_or_else(|| VolumeKind::of_unrecorded(&it.name, None)) == VolumeKind::Anchor
-    }) || (spec.template.volumes.iter())
-        .any(|it| VolumeKind::anchors_instance(&it.name, it.size as f64));
-    !has_anchor && mounts(spec, true).iter().any(|(_, cause)| cause.is_on_host())
+    has_lost_hosts(state, service)
+        && !spec.template.has_anchor()
+        && mounts(spec, true).iter().any(|(_, cause)| cause.is_on_host())
 }
 
 /// Describes why a service waits that [`lacks_unsaved_data`].

@@ -43,7 +43,7 @@ pub(super) async fn warn_of_unused_data(
 ) -> anyhow::Result<()> {
     let Volumes { volumes, .. } = leader.call(routes::VOLUMES).await?;
     for volume in volumes.iter().filter(|it| it.state == VolumeState::Retained) {
-        if let Some(id) = owner(volume).filter(|id| ids.contains(&id.as_str())) {
+        if let Some(id) = owner(volume).filter(|id| ids.contains(id)) {
             let (group, name) = (&volume.service, &volume.name);
             say(&format!(
                 "warning: an earlier container of {id} has left data; `mesolith service export-volume {group} FILE \
@@ -77,13 +77,6 @@ fn namesake<'a>(all: &'a [Volume], volume: &Volume) -> Option<&'a Volume> {
 }
 
 /// Returns the id of the service whose replica has, or had, its anonymous volumes in this one.
-fn owner(volume: &Volume) -> Option<String> {
-    let service = match volume.kind {
-        Some(VolumeKind::Anonymous) => {
-            volume.origin.as_deref()?.strip_prefix(&volume.service)?.strip_prefix('/')?
-        }
-        Some(_) => return None,
-        None => VolumeKind::service_of_unrecorded(&volume.name, &volume.instance)?,
-    };
-    Some(format!("{}/{service}", volume.service))
+fn owner(volume: &Volume) -> Option<&str> {
+    volume.origin.as_deref().filter(|_| volume.kind == Some(VolumeKind::Anonymous))
 }

@@ -6,7 +6,7 @@ use super::select::{Selection, Visibility, Volumes};
 use crate::host::View;
 use crate::model::operations::{Effect, Keeping, NamedVolume, Removal};
 use crate::model::releases::{Release, Stage};
-use crate::model::{Outcome, Path, Replica, Service, Spec, State, VolumeOwner, VolumeRecord};
+use crate::model::{Outcome, Path, Service, Spec, State, VolumeOwner, VolumeRecord};
 use crate::services::{Rejection, volume_owner};
 use crate::template::VolumeKind;
 use crate::volumes::group::is_wanted;
@@ -32,9 +32,8 @@ pub(super) fn select(
     let is_partial = !selection.names.is_empty() || !selection.scope.has_jobs();
     let mounted = mounted_names(state, removal);
     for volume in &shared {
-        let replica = Replica::of_volume(&project, volume.instance, &volume.name);
         let is_own = mounted.contains(&*volume.name)
-            || replica.is_some_and(|(service, _)| removal.services.contains(&service));
+            || volume.replica_of.as_ref().is_some_and(|service| removal.services.contains(service));
         if is_partial && !is_own {
             continue;
         }
@@ -111,8 +110,7 @@ fn keeping(view: View<'_>, wanted: &Volumes, all: &[Listed], volume: &Listed) ->
         let host = agent.map_or("an unknown host", |it| &it.description.hostname).into();
         return Some(Keeping::Namesake { id: volume.instance, host });
     }
-    let unrecorded = || VolumeKind::of_unrecorded(&volume.name, volume.origin.as_deref());
-    match (volume.kind.unwrap_or_else(unrecorded), wanted) {
+    match (volume.kind, wanted) {
         (VolumeKind::Named, Volumes::Own(Some(declared))) if !declared.contains(&*volume.name) => {
             Some(Keeping::Undeclared)
         }
@@ -154,7 +152,9 @@ fn unrecorded(state: &State, project: &Path, service: &Service) -> Vec<Listed> {
             is_retained: false,
             is_group: true,
             origin: None,
-            kind: Some(VolumeKind::Anonymous),
+            kind: VolumeKind::Anonymous,
+            stated_kind: Some(VolumeKind::Anonymous),
+            replica_of: Some(service.id.clone()),
         }
     });
     listed.collect()

@@ -12,7 +12,7 @@ use statemachine::{AgentId, FrameworkId, TaskKey};
 use crate::host::View;
 use crate::model::{Path, State};
 use crate::template::Template;
-use crate::volumes::group::{find, group_of, group_volume_on};
+use crate::volumes::group::{find, group_of};
 use crate::volumes::holding::locate_at;
 use crate::volumes::name::instance_of_task;
 
@@ -58,8 +58,8 @@ pub(crate) fn former_tasks<'a>(
 pub(crate) fn lost_writer(state: &State, view: View<'_>, template: &Template) -> Option<AgentId> {
     let group = state.restored_at.and_then(|_| group_of(template))?;
     template.group_volumes().filter(|volume| volume.exclusive).find_map(|volume| {
-        let agent = locate_at(view.cluster, find(state, &group, &volume.name)?.place())?.agent;
-        let id = group_volume_on(agent, volume)?.volume_id()?.1.as_bytes();
+        let holding = locate_at(view.cluster, find(state, &group, &volume.name)?.place())?;
+        let (agent, id) = (holding.agent, holding.volumes().next()?.volume_id()?.1.as_bytes());
         let mut tasks = agent.tasks.iter().filter_map(|key| view.cluster.tasks.get(key));
         let is_used = tasks.any(|task| {
             let service = instance_of_task(&task.key.task).map(|(service, ..)| service);

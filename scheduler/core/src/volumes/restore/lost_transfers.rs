@@ -16,7 +16,7 @@ use crate::host::View;
 use crate::model::{Place, State};
 use crate::placement::reserved_by;
 use crate::volumes::holding::{Holding, locate_at};
-use crate::volumes::name::{instance_of_task, is_group_volume};
+use crate::volumes::name::instance_of_task;
 use crate::volumes::units::{Part, owners, units};
 
 /// The copies on one agent that are newer than those of their recorded owners.
@@ -78,20 +78,16 @@ pub(super) fn is_used_on(view: View<'_>, agent: &Agent, part: &Part) -> bool {
 /// Iterates over the tasks on an agent's copy of a part that are not being killed, including those whose end is not
 /// acknowledged yet. Group volumes are not among a task's resources.
 fn users<'a>(view: View<'a>, agent: &'a Agent, part: &'a Part) -> impl Iterator<Item = &'a Task> {
-    Holding::on(agent, &part.labels).into_iter().flat_map(move |holding| {
-        let is_group =
-            holding.volumes().filter_map(|it| it.volume_id()).any(|it| is_group_volume(it.1));
-        let mounts = move |task: &&Task| {
-            if is_group {
-                instance_of_task(&task.key.task)
-                    .is_some_and(|it| part.users.contains(it.0.as_str()))
-            } else {
-                task.resources.iter().any(|it| reserved_by(it, &part.labels))
-            }
-        };
-        let tasks = agent.tasks.iter().filter_map(move |key| view.cluster.tasks.get(key));
-        tasks.map(AsRef::as_ref).filter(|it: &&Task| it.kill.is_none()).filter(mounts)
-    })
+    let mounts = move |task: &&Task| {
+        if part.is_group {
+            instance_of_task(&task.key.task).is_some_and(|it| part.users.contains(it.0.as_str()))
+        } else {
+            task.resources.iter().any(|it| reserved_by(it, &part.labels))
+        }
+    };
+    let keys = Holding::on(agent, &part.labels).into_iter().flat_map(|it| it.agent.tasks.iter());
+    let tasks = keys.filter_map(move |key| view.cluster.tasks.get(key));
+    tasks.map(AsRef::as_ref).filter(|it: &&Task| it.kill.is_none()).filter(mounts)
 }
 
 /// Returns whether an agent's former copy may have writes that the owner's lacks. Restored masters have only inferred the

@@ -13,7 +13,7 @@ mod runs;
 
 pub(crate) use copies::{Doubt, backup_doubt, start_doubt};
 pub(crate) use former::{former_frameworks, former_tasks, lost_writer, resembles};
-pub(crate) use found::{completed, destroyed_namesake, found_on};
+pub(crate) use found::{completed, destroyed_namesake, found_on, is_importable, unclaimed_data};
 pub use history::{
     Succession, lost_after, may_have_changed, may_lack_events, may_lack_hosts, succession,
 };
