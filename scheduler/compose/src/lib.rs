@@ -27,6 +27,6 @@ pub use load::{Bundle, Input, Options, Project};
 pub use node::{Diagnostic, Node, Place, Value, plain_scalar};
 pub use redact::redact;
 pub use translate::{
-    ANCHOR_PREFIX, Application, Build, Definition, Existing, Home, Kind, Names, OneOff, Pulling,
-    Secret, Source, Target, Upload, Workload, volume_name,
+    Application, Build, Definition, Existing, Home, Kind, Names, OneOff, Pulling, Secret, Source,
+    Target, Upload, Workload, volume_name,
 };

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use compose::{
     Definition, Diagnostic, Existing, Input, Names, Place, Project, Source, Target, Workload,
 };
-use scheduler_api::types::{ComposeFile, DefineRelease, VolumeState, Volumes};
+use scheduler_api::types::{ComposeFile, DefineRelease, Volumes};
 use scheduler_api::{Api, Context, Error, Request};
 use scheduler_core::model::Path;
 use scheduler_core::template::{Mount, MountSource};
@@ -106,17 +106,14 @@ fn secrets(
 
 /// Returns the project's volumes and mounts that the principal may view.
 fn existing(context: Context<'_>, names: &Names) -> Existing {
-    let request = Request { path: "volumes".into(), ..Request::default() };
-    let response = scheduler_api::read(context, Api::Workloads, request);
-    let Volumes { volumes, .. } = serde_json::from_slice(&response.body).unwrap_or_default();
-    let kept = volumes.iter().filter(|it| {
-        it.shared && it.service == names.group() && it.state != VolumeState::Destroying
-    });
-    let mut existing =
-        Existing::new(kept.clone().map(|it| (it.name.clone(), it.origin.clone())).collect());
+    let read = |path: String| {
+        scheduler_api::read(context, Api::Workloads, Request { path, ..Request::default() }).body
+    };
+    let Volumes { volumes, .. } =
+        serde_json::from_slice(&read("volumes".into())).unwrap_or_default();
+    let mut existing = Existing::of_volumes(&volumes, &names.group());
     existing.sends_plaintext =
         context.state.platform.network.settings.is_none_or(|it| !it.is_encrypted);
-    existing.kinds = kept.filter_map(|volume| Some((volume.name.clone(), volume.kind?))).collect();
     for it in context.state.services.values() {
         if !it.is_removed
             && names.of_service(it.id.as_str()).is_some()
@@ -133,6 +130,8 @@ fn existing(context: Context<'_>, names: &Names) -> Existing {
             ));
         }
     }
+    let records = serde_json::from_slice(&read(format!("projects{}", names.group())));
+    existing.add_removed(names, records.unwrap_or_default(), &volumes);
     for it in context.state.jobs.values() {
         if !it.is_removed && names.of_job(&it.name).is_some() && context.may_view_job(it) {
             existing.add(&it.name, &it.spec.task.template, None);

@@ -170,7 +170,7 @@ fn a_purge_leaves_nothing_of_a_project() {
 }
 
 #[test]
-fn the_hosts_of_a_dropped_or_removed_service_are_recorded() {
+fn the_hosts_of_a_dropped_or_removed_service_are_recorded_until_it_runs_again() {
     let release = json!({"services": [service(SERVICES[0])], "remove": ["files"]});
     for (line, request) in [(REMOVE, json!({})), ("PUT releases/shop", release)] {
         let (mut client, mut files) = (Client::new(Api::Workloads), service(("files", &[][..])));
@@ -181,6 +181,11 @@ fn the_hosts_of_a_dropped_or_removed_service_are_recorded() {
         client.harness.run(15, |_| ());
         assert!(client.harness.state().service(&path("shop/files")).is_none());
         assert_eq!(client.get("projects/shop")["homes"]["files"]["hosts"], json!([host]));
+        files["lifecycle"]["homes"] = json!([host]);
+        client.apply("PUT releases/shop", json!({"services": [files]}));
+        client.harness.run(60, |_| ());
+        assert_eq!(client.get("services/shop/files")["instances"][0]["host"], host);
+        assert_eq!(client.get("projects/shop")["homes"], json!({}));
     }
 }
 

@@ -13,7 +13,7 @@ use crate::model::RELATIVE;
 use crate::node::Node;
 
 /// Starts the name of a volume that keeps services on the agent of their host paths. It is the whole name of an instance's own.
-pub const ANCHOR_PREFIX: &str = VolumeKind::ANCHOR_PREFIX;
+pub(super) const ANCHOR_PREFIX: &str = VolumeKind::ANCHOR_PREFIX;
 pub(super) const EXTERNAL_PREFIX: &str = VolumeKind::EXTERNAL_PREFIX;
 const ORIGIN_BYTES_MAX: usize = 1024;
 

@@ -6,14 +6,29 @@ use crate::event::Event;
 use crate::host::View;
 use crate::model::{Scale, Service, State};
 
-/// Returns the events that an event causes if it removes such a service. `state` does not include it yet.
+/// Returns the events that record the hosts of such a service when it is removed, and delete them once it runs there again.
+/// `state` does not include the event yet.
 pub(crate) fn home_records(state: &State, view: View<'_>, event: &Event) -> Vec<Event> {
-    let Event::ServiceDeleted { service: id, .. } = event else { return Vec::new() };
+    let (id, home) = match event {
+        Event::ServiceDeleted { service: id, .. } => {
+            let service = state.service(id).filter(|it| state.is_releasable(it));
+            let Some(home) = service.and_then(|it| home(view, it)) else { return Vec::new() };
+            (id, Some(home))
+        }
+        Event::RolloutFinished { service: id, .. }
+            if state.service(id).is_some_and(|it| !it.instances.is_empty()) =>
+        {
+            (id, None)
+        }
+        _ => return Vec::new(),
+    };
     let events = || {
-        let service = state.service(id).filter(|it| state.is_releasable(it))?;
-        let (name, home) = (id.segments().next_back()?.to_owned(), home(view, service)?);
-        let project = id.parent().filter(|it| !it.is_root())?.as_str().into();
-        let records = vec![Record::Home { service: name, home: Some(home) }];
+        let name = id.segments().next_back()?.to_owned();
+        let project = id.parent().filter(|it| !it.is_root())?;
+        let known = state.platform.projects.projects.get(project.as_str());
+        (home.is_some() || known?.homes.contains_key(&name)).then_some(())?;
+        let (project, records) =
+            (project.as_str().into(), vec![Record::Home { service: name, home }]);
         // The limit of a group's records must not prevent a removal.
         state.platform.decide(view.now, &Command::ChangeProject { project, records }.into()).ok()
     };

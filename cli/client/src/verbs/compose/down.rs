@@ -11,7 +11,6 @@ use routes::types::{Declared, RemovalScope, RemoveProject, RemovedImages, Remove
 use super::checkout;
 use super::control::GracePeriod;
 use super::project::ProjectFlags;
-use super::seeds::volumes_of;
 use super::up::Timeout;
 use crate::client::Leader;
 use crate::verbs::operation;
@@ -139,7 +138,8 @@ async fn remove(
         let services = project.service_names.iter().map(on_cluster).collect();
         let mut declared = Declared { services, ..Declared::default() };
         if request.volumes == Some(RemovedVolumes::Own) {
-            let existing = volumes_of(&leader.call(routes::VOLUMES).await?, &group);
+            let existing =
+                compose::Existing::of_volumes(&leader.call(routes::VOLUMES).await?.volumes, &group);
             let own = existing.volumes.keys().filter(|name| existing.is_declared(&project, name));
             declared.volumes = own.cloned().collect();
         }

@@ -9,7 +9,6 @@ mod deletions;
 mod down;
 mod earlier_logs;
 mod exec;
-mod homes;
 mod images;
 mod inspect;
 mod leftovers;

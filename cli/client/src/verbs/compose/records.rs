@@ -39,24 +39,10 @@ impl<'a> Records<'a> {
     ) -> anyhow::Result<()> {
         let mut change = ChangeProject::default();
         change.images.insert(name.into(), digest.clone());
-        self.store(&change).await?;
+        self.leader.call(routes::CHANGE_PROJECT.at(&self.group).with(&change)).await?;
         self.jobs.delete_pulls(name).await?;
         self.current.images.remove(name);
         self.current.images.extend(digest.map(|digest| (name.into(), digest)));
         Ok(())
-    }
-
-    /// Deletes the hosts of a service.
-    pub(super) async fn delete_home(&mut self, service: &str) -> anyhow::Result<()> {
-        let mut change = ChangeProject::default();
-        change.homes.insert(service.into(), None);
-        self.store(&change).await?;
-        self.jobs.delete_home(service).await?;
-        self.current.homes.remove(service);
-        Ok(())
-    }
-
-    async fn store(&self, change: &ChangeProject) -> anyhow::Result<()> {
-        self.leader.call(routes::CHANGE_PROJECT.at(&self.group).with(change)).await
     }
 }

@@ -5,13 +5,13 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 
-use compose::{Existing, Names, Source, Workload};
-use routes::types::{ServiceState, VolumeState, Volumes};
+use compose::{Existing, Home, Names, Source, Workload};
+use routes::types::{ServiceState, Volumes};
 use scheduler_core::template::{File, FileMetadata, Mount, MountSource};
 
-use super::homes;
 use super::inspect::details;
 use super::project::{Deployed, warn};
+use super::records::Records;
 use crate::client::Leader;
 use crate::verbs::definitions::files::Files;
 
@@ -20,35 +20,22 @@ const CONTENT_MODE: u32 = 0o444;
 
 type Tree = BTreeMap<String, File>;
 
-/// Selects the volumes of a group.
-pub(super) fn volumes_of(all: &Volumes, group: &str) -> Existing {
-    let own = all
-        .volumes
-        .iter()
-        .filter(|it| it.shared && it.service == group && it.state != VolumeState::Destroying);
-    let origins = own.clone().map(|it| (it.name.clone(), it.origin.clone()));
-    let mut existing = Existing::new(origins.collect());
-    existing.kinds =
-        own.clone().filter_map(|volume| Some((volume.name.clone(), volume.kind?))).collect();
-    let located = own.filter(|it| !it.host.is_empty());
-    existing.hosts = located.map(|it| (it.name.clone(), it.host.clone())).collect();
-    existing
-}
-
 /// Reads the volumes and the deployed mounts of a project.
 pub(super) async fn read_existing(leader: &Leader, names: Names) -> anyhow::Result<Existing> {
-    let volumes: Volumes = leader.call(routes::VOLUMES).await?;
-    let mut existing = volumes_of(&volumes, &names.group());
+    let Volumes { volumes, .. } = leader.call(routes::VOLUMES).await?;
+    let mut existing = Existing::of_volumes(&volumes, &names.group());
     let network = leader.call(routes::NETWORK.query("brief", &true)).await?;
     existing.sends_plaintext = network.is_encryption_on != Some(true);
     let mut deployed = Deployed::read(leader, names, None).await?;
     deployed.services.retain(|it| it.state != ServiceState::Removing);
     let (services, jobs) = details(leader, &deployed).await?;
-    existing.homes = services.iter().filter_map(homes::of_service).collect();
-    existing.homes.extend(homes::read(leader, &deployed.names, &volumes).await?);
+    let records = Records::read(leader, &deployed.names).await?.current;
     for it in services {
+        let hosts = it.instances.iter().map(|instance| instance.host.as_str());
+        existing.homes.extend(Home::of(&it.summary.id, (&it.template, &it.spec.lifecycle), hosts));
         existing.add(&it.summary.id, &it.template, it.instances.first().map(|it| it.host.as_str()));
     }
+    existing.add_removed(&deployed.names, records, &volumes);
     for it in jobs {
         existing.add(&it.summary.name, &it.template, None);
     }

@@ -18,8 +18,6 @@ pub(super) struct RecordJobs<'a> {
     leader: &'a Leader,
     /// The name of each pull's job, and of its image without the digest. An interrupted pull leaves one too.
     pulls: Vec<(String, String)>,
-    /// The name of each job with hosts, and of their service.
-    homes: Vec<(String, String)>,
 }
 
 impl<'a> RecordJobs<'a> {
@@ -30,7 +28,7 @@ impl<'a> RecordJobs<'a> {
         records: &mut ProjectRecords,
     ) -> anyhow::Result<Self> {
         let [of_images, of_homes] = [IMAGES, HOMES].map(|kind| job_prefix(group, kind));
-        let (mut jobs, mut pulls, mut homes) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut jobs, mut pulls) = (Vec::new(), Vec::new());
         for listed in leader.call(routes::JOBS).await?.jobs {
             if listed.name.starts_with(&of_images) || listed.name.starts_with(&of_homes) {
                 jobs.extend(job::find_if_any(leader, &listed.name).await?);
@@ -42,7 +40,6 @@ impl<'a> RecordJobs<'a> {
             if let Some(service) = job.summary.name.strip_prefix(&of_homes) {
                 let [paths, hosts] = ["PATHS", "HOSTS"].map(|variable| items(container, variable));
                 records.homes.insert(service.into(), HostPaths { paths, hosts });
-                homes.push((job.summary.name.clone(), service.to_owned()));
             } else if let Some(image) = &container.image {
                 let pulled = image.name.split_once('@');
                 records.images.extend(pulled.map(|(name, digest)| (name.into(), digest.into())));
@@ -52,7 +49,7 @@ impl<'a> RecordJobs<'a> {
                 ));
             }
         }
-        Ok(Self { leader, pulls, homes })
+        Ok(Self { leader, pulls })
     }
 
     /// Deletes the jobs that were found for an image.
@@ -63,14 +60,6 @@ impl<'a> RecordJobs<'a> {
             }
         }
         Ok(())
-    }
-
-    /// Deletes the job that was found for the hosts of a service.
-    pub(super) async fn delete_home(&self, service: &str) -> anyhow::Result<()> {
-        match self.homes.iter().find(|(_, own)| own == service) {
-            Some((job, _)) => delete_job_if_any(self.leader, job).await,
-            None => Ok(()),
-        }
     }
 }
 

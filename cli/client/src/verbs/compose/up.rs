@@ -17,7 +17,7 @@ use super::recreate::RecreateFlags;
 use super::stack::Stack;
 use super::submission::Submission;
 use super::waits::{await_removal, wait_until_healthy, warn_of_missing_instances};
-use super::{checkout, homes, releases};
+use super::{checkout, releases};
 use crate::client::Leader;
 use crate::say::say;
 use crate::verbs::backups::{unkept, warn_of_exposure};
@@ -242,7 +242,6 @@ impl Up {
         services: &[&Workload],
     ) -> anyhow::Result<ExitCode> {
         let ids: Vec<&str> = services.iter().map(|it| it.id.as_str()).collect();
-        homes::forget(leader, &deployed.names, &ids).await?;
         let is_stale = warn_of_skipped_edits(leader, services).await?;
         warn_of_unused_data(leader, &deployed.names.group(), &ids).await?;
         for it in services.iter().filter(|it| !it.template().routes.is_empty()) {
