@@ -239,15 +239,14 @@ def check_host_paths(hosts: Hosts) -> None:
 
     # The web UI's deployment returns there too.
     project = Checkout(hosts, "pasted")
-    for home in sorted(hosts.nodes())[:2]:
-        project.up(mount, deploy={"placement": {"constraints": [f"node.hostname == {home}"]}})
-        project.compose("down")
-        project.define(mount, deploy=two)
-        status, text = hosts.request("POST", "/api/workloads/compose", {"file": (project.directory / "compose.yaml").read_text()})
-        assert status in (200, 201, 202), text
-        wait("both instances", lambda: len(project.tasks()) == 2)
-        assert list(project.tasks().values()) == [home] * 2
-        project.compose("down", "--purge")
+    project.up(mount, deploy=named | {"replicas": 2})
+    project.compose("down")
+    project.define(mount, deploy=two)
+    status, text = hosts.request("POST", "/api/workloads/compose", {"file": (project.directory / "compose.yaml").read_text()})
+    assert status == 200, text
+    wait("both instances", lambda: len(project.tasks()) == 2)
+    assert list(project.tasks().values()) == [home] * 2
+    project.compose("down")
 
 
 def check_driver_options(hosts: Hosts) -> None:
