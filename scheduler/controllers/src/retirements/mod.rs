@@ -86,9 +86,9 @@ impl Retirements {
         let state = round.state;
         let mut inventory = state.inventories.get(&agent.id).map_or_default(|own| (**own).clone());
         if let Some(copies) = reports.get(&agent.id) {
-            let only = copies
-                .iter()
-                .filter(|copy| !(copy.is_left_over && has_moved(state, agent.id, &copy.volume)));
+            let only = copies.iter().filter(|copy| {
+                !(copy.is_left_over && has_moved(state, round.view.cluster, agent.id, &copy.volume))
+            });
             inventory.copies = only.map(|copy| (copy.id.clone(), copy.name.clone())).collect();
         }
         let remover = state.operations.remover_of(agent).filter(|_| state.has_pushed_images());

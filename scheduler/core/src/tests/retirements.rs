@@ -5,9 +5,11 @@ use platform_state::nodes::{self, Authority, Node, Role};
 use statemachine::{AgentId, TaskState, Time};
 
 use super::contact::{disconnect, reconnect};
+use super::group_volumes::on_host;
 use super::operations::{plan, run, site, submit, verdict, waits_of};
 use super::stateful::database;
 use super::transfers::{add_host, request, restores, save, start, unit};
+use super::unprotected::on_host_path;
 use crate::Host;
 use crate::model::Scale;
 use crate::model::operations::{
@@ -17,6 +19,7 @@ use crate::model::operations::{
 use crate::operations::{Wait, check_mesos_removal};
 use crate::services::Command;
 use crate::testing::{Harness, job_spec, path};
+use crate::volumes::transfers::has_moved;
 use crate::volumes::units::{Part, units};
 
 const FIRST: AgentId = AgentId(0);
@@ -269,4 +272,25 @@ fn the_copy_that_a_restore_on_another_host_has_replaced_needs_its_name() {
     let cause = plan(&harness, &last_drain(false, &[])).expect_err("it has later writes");
     assert!(cause.to_string().contains("the only copy"), "{cause}");
     plan(&harness, &last_drain(false, &[name])).expect("it is named");
+}
+
+#[test]
+fn the_copy_that_a_move_has_left_counts_while_its_target_is_out_of_contact() {
+    let (mut harness, _) = with_data("volume");
+    let id = unit(&harness).parts[0].volumes().next().expect("a volume").id().to_owned();
+    submit(&mut harness, super::operations::drain(FIRST, false)).expect("accepted");
+    run(&mut harness, 20);
+    assert!(has_moved(harness.state(), harness.cluster(), FIRST, &id));
+    disconnect(&mut harness, AgentId(1), statemachine::agent::Cause::Closed);
+    assert!(!has_moved(harness.state(), harness.cluster(), FIRST, &id));
+}
+
+#[test]
+fn the_host_path_of_a_service_that_is_bound_to_its_host_needs_its_name() {
+    let mut harness = two_hosts();
+    harness.deploy("a/db", on_host("node-0", on_host_path(&[])), Scale::Count(0));
+    harness.run(2, |_| ());
+    let cause = plan(&harness, &gone(&[])).expect_err("it has files");
+    assert!(cause.to_string().contains("--discard '/a/db'"), "{cause}");
+    plan(&harness, &gone(&["/a/db"])).expect("they are named");
 }

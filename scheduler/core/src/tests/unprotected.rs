@@ -20,7 +20,7 @@ use crate::volumes::units::Part;
 use crate::volumes::unprotected::{self, unprotected};
 
 /// Returns a definition that writes to `/srv`, and has an empty volume of each kind.
-fn on_host_path(kinds: &[VolumeKind]) -> Spec {
+pub(super) fn on_host_path(kinds: &[VolumeKind]) -> Spec {
     let mut spec = mounting(1, &["first", "second"][..kinds.len()], false);
     let mounts = &mut Arc::make_mut(&mut spec.template).containers[0].mounts;
     for (mount, kind) in mounts.iter_mut().zip(kinds) {

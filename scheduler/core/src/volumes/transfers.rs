@@ -241,13 +241,17 @@ pub(crate) fn awaited_rollback(state: &State, transfer: u64) -> Option<&Release>
     releases.find(|release| release.extractions.contains(&transfer))
 }
 
-/// Returns whether the latest transfer of the volume with this id has moved all its data from an agent to another.
-pub fn has_moved(state: &State, agent: AgentId, id: &str) -> bool {
+/// Returns whether the latest transfer of the volume with this id has moved all its data from an agent to another that is
+/// connected. Only then does the copy that it has left contain no data of its own.
+pub fn has_moved(state: &State, cluster: &statemachine::State, agent: AgentId, id: &str) -> bool {
     let latest = state.platform.backups.transfers.values().rev().find(|transfer| {
         matches!(transfer.phase, Phase::Done(_))
             && transfer.volumes.iter().any(|(volume, _)| volume.id() == id)
     });
-    latest.is_some_and(|transfer| transfer.source == Source::Agent(agent))
+    latest.is_some_and(|transfer| {
+        transfer.source == Source::Agent(agent)
+            && transfer.phase.target().is_some_and(|target| is_connected(cluster, target))
+    })
 }
 
 /// Returns whether any backup has a volume of a reservation.

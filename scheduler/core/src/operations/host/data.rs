@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use statemachine::AgentId;
+use statemachine::agent::Agent;
 
 use crate::host::View;
 use crate::model::operations::{Discarded, HostData};
-use crate::model::{Job, Run, Service, State};
+use crate::model::{Field, Job, Operator, Run, Scale, Service, State, Version};
 use crate::services::Rejection;
 use crate::volumes::targets::silent_agents;
 use crate::volumes::transfers::{has_moved, is_connected};
@@ -42,6 +43,22 @@ fn has_files(state: &State, service: &Service, agent: AgentId) -> bool {
     })
 }
 
+/// Returns whether a service that runs on an agent, or is bound to it, writes to a path that only this host has. Marathon's
+/// format cannot say whether a path is shared, and a per-agent service's files belong to their host.
+fn has_host_paths(service: &Service, agent: &Agent) -> bool {
+    let Version { spec, scale, .. } = &*service.current;
+    let shared = || spec.template.containers.iter().flat_map(|container| &container.shared_paths);
+    let is_bound = spec.needs.constraints.iter().any(|rule| {
+        rule.field == Field::Hostname
+            && matches!(&rule.operator, Operator::Is(name) if **name == *agent.description.hostname)
+    });
+    spec.template.written_host_paths().any(|path| shared().all(|own| own != path))
+        && !spec.template.has_anchor()
+        && spec.definition.is_empty()
+        && *scale != Scale::PerAgent
+        && (is_bound || service.instances.values().any(|instance| instance.agent == agent.id))
+}
+
 /// Lists the data that would be lost with an agent.
 pub(in crate::operations) fn only_copies(
     state: &State,
@@ -53,18 +70,21 @@ pub(in crate::operations) fn only_copies(
     let volumes = parts
         .filter(|part| part.purpose != Purpose::Tmpfs)
         .flat_map(|part| {
-            // A former copy has no data of its own only if a move has left it, and the owner is in contact.
-            let is_served =
-                part.agent.is_some_and(|it| it != agent && is_connected(view.cluster, it));
+            let has_other_owner = part.agent.is_some_and(|it| it != agent);
             let own = part.volumes_on(view.cluster, agent).into_iter();
-            own.filter(move |volume| !(is_served && has_moved(state, agent, volume.id())))
+            own.filter(move |it| {
+                !(has_other_owner && has_moved(state, view.cluster, agent, it.id()))
+            })
         })
         .map(|volume| HostData::Volume(volume.describe().into()));
     let copies = state.inventories.get(&agent).into_iter().flat_map(|known| &known.copies);
     let copies = copies.filter(|_| !crate::planted("KeptCopiesIgnored"));
     let jobs = state.jobs.values().filter(|job| !job.is_removed && has_results(job, agent));
     let services = state.services.values().filter(|own| !own.is_removed);
-    let services = services.filter(|service| has_files(state, service, agent));
+    let known = view.cluster.agents.get(&agent);
+    let services = services.filter(|service| {
+        has_files(state, service, agent) || known.is_some_and(|it| has_host_paths(service, it))
+    });
     volumes
         .chain(copies.map(|(id, volume)| HostData::Copy { id: id.clone(), volume: volume.clone() }))
         .chain(jobs.map(|job| HostData::Results(job.name.clone())))
