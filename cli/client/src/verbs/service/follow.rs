@@ -162,24 +162,25 @@ impl WaitFlags {
             if reached > best || !(pending.iter().any(is_stuck) || is_blocked) {
                 (progress_at, best) = (Instant::now(), best.max(reached));
             } else if progress_at.elapsed() >= self.timeout {
-                let verb = if self.is_for_project { "compose" } else { "service" };
-                let turn = pending.first().filter(|_| is_blocked);
-                say(
-                    &match turn.and_then(|service| Some((&service.id, service.reason.as_ref()?))) {
-                        Some((service, reason)) => {
-                            format!("deployment {id} continues once {service} may stop: {reason}")
-                        }
-                        None => format!(
-                            "deployment {id} makes no progress, and keeps running; undo it with `mesolith {verb} rollback`"
-                        ),
-                    },
-                );
+                let waiting = pending.first().filter(|_| is_blocked);
+                say(&describe_timeout(id, waiting, self.is_for_project));
                 return Ok(End::TimedOut);
             }
             let pause = POLL_INTERVAL * (1 + pending.len().min(1000) as u32 / 50);
             tokio::time::sleep(pause.max((started.elapsed() / 20).min(POLL_INTERVAL_MAX))).await;
         }
     }
+}
+
+/// Says why a deployment is no longer followed. `waiting` is a service that waits for its member set.
+fn describe_timeout(id: &str, waiting: Option<&ServiceSummary>, is_for_project: bool) -> String {
+    if let Some(ServiceSummary { id: service, reason: Some(reason), .. }) = waiting {
+        return format!("deployment {id} continues once {service} may stop: {reason}");
+    }
+    let verb = if is_for_project { "compose" } else { "service" };
+    format!(
+        "deployment {id} makes no progress, and keeps running; undo it with `mesolith {verb} rollback`"
+    )
 }
 
 /// Returns whether a service waits for its member set. If all do, no member is starting.
