@@ -9,6 +9,7 @@ use scheduler_core::model::Path;
 use scheduler_core::services::{DataHold, backup_hold};
 use scheduler_core::volumes::driver::UNCONFIRMED;
 use scheduler_core::volumes::failover::next_backup;
+use scheduler_core::volumes::newest::outdated;
 use scheduler_core::volumes::restore::may_lack_events;
 use scheduler_core::volumes::units::{Part, Unit};
 use statemachine::{AgentId, Time};
@@ -214,13 +215,13 @@ fn affects(transfer: &Transfer, agent: AgentId, volumes: &[Volume]) -> bool {
     volumes.iter().any(|volume| transfer.has(volume) || transfer.writes(agent, volume))
 }
 
-/// Returns whether restored masters have found a newer copy of any of an agent's volumes, or may still find one.
+/// Returns whether any of an agent's volumes has turned out to be an older copy, or restored masters may still find a newer one.
 fn is_superseded(context: &Context<'_, '_>, agent: AgentId, volumes: &[Volume]) -> bool {
     let (state, view) = (context.round.state, context.round.view);
     let is_saved = |part: &&Part| {
         !part.owner.is_empty() && volumes.iter().any(|it| it.labels() == part.labels)
     };
-    may_lack_events(state)
+    (may_lack_events(state) || !outdated(state, view).is_empty())
         && context.reports.units.iter().any(|unit| {
             let mut saved = unit.parts.iter().filter(is_saved).peekable();
             saved.peek().is_some()

@@ -1,6 +1,24 @@
-//! Backups after a restore of the masters.
+//! Backups after a restore of the masters, or of a host's disk.
+
+use scheduler_core::testing::Records;
 
 use super::*;
+
+fn with_database() -> Harness {
+    let mut harness = Harness::new(&["cpus:4;mem:1024;disk:64", "cpus:4;mem:1024"]);
+    let mut database = spec(1);
+    Arc::make_mut(&mut database.needs).volumes = vec![model::Volume {
+        name: "data".into(),
+        size: Scalar(10_000),
+        max_size: None,
+        disk: model::DiskType::Root,
+        mount: "data".into(),
+        roots: Vec::new(),
+    }];
+    harness.deploy("a/db", database, model::Scale::Count(1));
+    harness.run(3, |_| ());
+    harness
+}
 
 #[test]
 fn a_restored_cluster_takes_no_backup_before_its_recovery() {
@@ -32,19 +50,7 @@ fn a_restored_cluster_takes_no_backup_before_its_recovery() {
 #[test]
 fn restored_masters_save_no_idle_copy_while_an_absent_agent_may_have_a_newer_one() {
     for is_idle in [true, false] {
-        let mut harness = Harness::new(&["cpus:4;mem:1024;disk:64", "cpus:4;mem:1024"]);
-        let mut database = spec(1);
-        Arc::make_mut(&mut database.needs).volumes = vec![model::Volume {
-            name: "data".into(),
-            size: Scalar(10_000),
-            max_size: None,
-            disk: model::DiskType::Root,
-            mount: "data".into(),
-            roots: Vec::new(),
-        }];
-        harness.deploy("a/db", database, model::Scale::Count(1));
-        harness.run(3, |_| ());
-        let mut site = Site::of(harness);
+        let mut site = Site::of(with_database());
         site.work(|_| false);
         let (saved, task) = (site.rig.harness.backup(), site.rig.harness.instances("a/db"));
         let restore = site.rig.harness.restore(&saved, true);
@@ -92,4 +98,20 @@ fn restored_masters_stop_listing_deleted_backups_and_miss_only_the_newest_of_a_v
         assert_eq!(site.state().loss().is_some(), missing == 4, "{missing}");
         assert!(!site.rig.orders.values().any(is_listing));
     }
+}
+
+#[test]
+fn a_running_backup_ends_when_its_disk_turns_out_to_be_reverted() {
+    let (mut site, mut disk) = (Site::of(with_database()), Records::default());
+    let exchange = |site: &mut Site, disk: &mut Records| {
+        (0..2).for_each(|_| disk.exchange(&mut site.rig.harness, AGENT));
+    };
+    exchange(&mut site, &mut disk);
+    let mut reverted = disk.clone();
+    site.work(|_| false);
+    exchange(&mut site, &mut disk);
+    site.rig.pass_ms(MINUTE_MS);
+    assert!(site.agent_order().is_some());
+    exchange(&mut site, &mut reverted);
+    assert_eq!(site.agent_order(), None);
 }
