@@ -254,6 +254,7 @@ class Project(Commands):
         for path in ("/data/rows", "/log/rows"):
             self.insist(step, "compose", "--namespace=team", "restore", f"--path=db:{path}", f"--at={at}")
         self.model.change(rows, began)
+        self.model.replaced = None
 
     def expire(self, step: Step) -> None:
         self.backup(None)

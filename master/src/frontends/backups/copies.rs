@@ -152,7 +152,7 @@ pub(super) async fn reinstate(
                 request.copies.iter().map(|id| find(context, &copies, id).map(|it| &it.kept));
             named.collect::<Result<Vec<_>, _>>()?
         } else {
-            replaced_last(state, (&path, earliest(context, &path)), &kept)
+            replaced_last(state, &all, (&path, earliest(context, &path)), &kept)
                 .map_err(ApiError::Conflict)?
         };
         let transfers =

@@ -9,6 +9,7 @@ use scheduler_core::model::Path;
 use scheduler_core::services::{DataHold, backup_hold};
 use scheduler_core::volumes::driver::UNCONFIRMED;
 use scheduler_core::volumes::failover::next_backup;
+use scheduler_core::volumes::kept::reinstated_at;
 use scheduler_core::volumes::newest::outdated;
 use scheduler_core::volumes::restore::may_lack_events;
 use scheduler_core::volumes::units::{Part, Unit};
@@ -194,7 +195,9 @@ fn due<'r>(context: &Context<'r, '_>) -> Vec<Due<'r>> {
     queue.retain(|Due { unit, volumes, .. }| {
         let requests =
             state.requests.iter().filter(|(path, _)| volumes.iter().any(|it| it.is_under(path)));
-        let requested = requests.map(|(_, at)| *at).max();
+        let reinstated =
+            volumes.iter().filter_map(|it| reinstated_at(context.round.state, it, saved_at(it)?));
+        let requested = requests.map(|(_, at)| *at).chain(reinstated).max();
         let is_due = volumes
             .iter()
             .any(|it| state.is_due(&it.key(), (saved_at(it), requested), context.now))

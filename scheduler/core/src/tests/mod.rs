@@ -17,6 +17,7 @@ mod health;
 mod images;
 mod ingress;
 mod jobs;
+mod kept_copies;
 mod latecomers;
 mod lending;
 mod lifecycle;

@@ -98,6 +98,18 @@ impl Kept {
         })
     }
 
+    /// Returns the time of its data. After a failover, its host has set it aside only when it returned.
+    fn written_until(&self, state: &State, volume: &Volume) -> Time {
+        let is_former = self.cause == Cause::Transfer && self.arrival.is_none();
+        let failovers = state.platform.failover.failovers.values().filter(|failover| {
+            is_former
+                && failover.former == self.agent
+                && failover.completed_at.is_some_and(|at| at <= self.at)
+                && failover.reservations.iter().any(|labels| labels == volume.labels())
+        });
+        failovers.map(|failover| failover.stopped_at).max().unwrap_or(self.at)
+    }
+
     fn is_of(&self, volume: &Volume) -> bool {
         volume.resource.volume_id().is_some_and(|(role, id)| {
             *id == self.volume && self.role.as_ref().is_none_or(|own| **own == **role)
@@ -165,6 +177,7 @@ fn known(state: &State) -> impl Iterator<Item = &Volume> {
 /// Selects the copies that the latest restore under `path` has replaced, if that began after `since`.
 pub fn replaced_last<'a>(
     state: &State,
+    units: &[Unit],
     (path, since): (&str, Time),
     copies: &'a [Kept],
 ) -> Result<Vec<&'a Kept>, String> {
@@ -178,6 +191,17 @@ pub fn replaced_last<'a>(
     };
     let latest = restores().map(|(_, it)| it.at).max();
     let latest = latest.ok_or_else(|| format!("{path} has no restore on record; {SEE_COPIES}"))?;
+    let overwritten = copies.iter().filter(|copy| {
+        matches!(copy.cause, Cause::Overwrite(_))
+            && copy.at > latest
+            && copy.target(state, units).is_some_and(|(_, volume)| volume.is_under(path))
+    });
+    if let Some(Kept { id, .. }) = overwritten.max_by_key(|copy| copy.at) {
+        return Err(format!(
+            "`restore --path` or an import has followed the latest restore, and has left the copy {id:.8}; pass that to \
+             `compose restore --path SERVICE:PATH --snapshot`, or any whole copy to `backup restore-copy`; {SEE_COPIES}"
+        ));
+    }
     let mut found = Vec::new();
     for (number, transfer) in restores().filter(|(_, it)| it.at == latest) {
         let Phase::Done(target) = transfer.phase else {
@@ -187,7 +211,7 @@ pub fn replaced_last<'a>(
         };
         if matches!(transfer.source, Source::Kept { .. }) {
             return Err(format!(
-                "the latest restore is undone already; for other data, {SEE_COPIES}"
+                "the latest restore is undone already, or has installed a kept copy; for other data, {SEE_COPIES}"
             ));
         }
         let arrival = transfer.arrival(*number);
@@ -220,6 +244,15 @@ pub fn replaced_last<'a>(
     Ok(found)
 }
 
+/// Returns when a kept copy has replaced the data that a volume's backup at `saved_at` shows, so that another backup is due.
+pub fn reinstated_at(state: &State, volume: &Volume, saved_at: Time) -> Option<Time> {
+    let transfers = state.platform.backups.transfers.values().filter(|transfer| {
+        matches!((&transfer.source, &transfer.phase), (Source::Kept { at }, Phase::Done(_)) if *at < saved_at)
+            && transfer.has(volume)
+    });
+    transfers.map(|transfer| transfer.at).max()
+}
+
 /// Plans the transfers that put copies in the place of their volumes. A copy stays on its host, so its unit may move there.
 pub fn plan_reinstatement(
     state: &State,
@@ -232,7 +265,7 @@ pub fn plan_reinstatement(
         let (position, volume) = copy.replaceable(state, units)?;
         let transfer = planned.entry(position).or_insert_with(|| Transfer {
             at: Time(0),
-            source: Source::Kept { at: copy.at },
+            source: Source::Kept { at: copy.written_until(state, &volume) },
             volumes: Vec::new(),
             phase: Phase::Copying(copy.agent),
         });

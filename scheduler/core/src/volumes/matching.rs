@@ -115,8 +115,10 @@ pub fn recreated(
         let Source::Backup { at, .. } = transfer.source else { continue };
         let is_settled = |volume: &Volume| {
             backups.transfers.values().any(|it| {
-                matches!((&it.source, &it.phase), (Source::Backup { .. }, Phase::Done(_)))
-                    && it.at < at
+                matches!(
+                    (&it.source, &it.phase),
+                    (Source::Backup { .. } | Source::Kept { .. }, Phase::Done(_))
+                ) && it.at < at
                     && it.has(volume)
             })
         };
