@@ -104,6 +104,12 @@ fn stem(service: &Service) -> &str {
     service.id.as_str().trim_end_matches(|character: char| character.is_ascii_digit())
 }
 
+/// Returns the name of an image without its tag and digest, which differ between members during an upgrade.
+fn repository(image: &str) -> &str {
+    let name = image.split_once('@').map_or(image, |(name, _)| name);
+    name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(name, |(name, _)| name)
+}
+
 /// Iterates over the image and the path of each group volume that `template` writes to, and `other` does not.
 fn own_mounts<'a>(
     template: &'a Template,
@@ -112,7 +118,7 @@ fn own_mounts<'a>(
     let is_shared =
         move |volume: &GroupVolume| other.written_volumes().any(|own| own.name == volume.name);
     template.containers.iter().flat_map(move |container| {
-        let image = container.image.as_ref().map(|image| image.name.as_str());
+        let image = container.image.as_ref().map(|image| repository(&image.name));
         let own = container.mounts.iter().filter(move |mount| {
             !mount.read_only
                 && matches!(&mount.source, MountSource::Group(volume) if !is_shared(volume))

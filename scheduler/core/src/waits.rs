@@ -66,6 +66,8 @@ pub struct Turn {
     /// The task that keeps running.
     pub task: TaskId,
     pub cause: TurnCause,
+    /// Whether it waits for another service, which no definition has named as a member.
+    pub is_inferred: bool,
     /// When the stop was requested, or a member last became ready.
     pub since: Time,
 }
@@ -159,8 +161,11 @@ impl fmt::Display for Wait {
             Self::Ceiling(count) => {
                 write!(f, "the update allows at most {count} instances at a time")
             }
-            Self::Turn(Turn { task, cause, .. }) => {
-                write!(f, "{cause}; `mesolith task kill {task}` stops it anyway")
+            Self::Turn(Turn { task, cause, is_inferred, .. }) => {
+                let hint = ". The two services look like one replicated store; if they are independent, set \
+                            `x-mesolith: {members: false}`";
+                let hint = if *is_inferred { hint } else { "" };
+                write!(f, "{cause}; `mesolith task kill {task}` stops it anyway{hint}")
             }
             Self::StartOrder => f.write_str("a new member starts only while the others serve"),
             Self::Paused { job, run } => {

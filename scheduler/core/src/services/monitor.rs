@@ -11,9 +11,10 @@ use super::sidecars::has_sidecars;
 use super::survey::is_replaced_in_place;
 use crate::event::Event;
 use crate::host::View;
+use crate::members::peers;
 use crate::model::{
-    ActionKind, EndCause, FailedUpdate, Instance, Phase, Recovery, Scale, Service, Spec, State,
-    Version,
+    ActionKind, EndCause, FailedUpdate, Instance, Phase, Recovery, Rollout, Scale, Service, Spec,
+    State, Version,
 };
 use crate::template::{Milestone, Restart, Template};
 
@@ -53,6 +54,15 @@ pub(super) fn probation_ms(state: &State, service: &Service, instance: &Instance
     window_ms.map_or(0, |window_ms| window_ms.max(version.spec.update.minimum_ready_ms))
 }
 
+/// Returns the finished update of a member while its deployment has yet to finish that of another one.
+fn rollout_of_set<'a>(state: &State, service: &'a Service) -> Option<&'a Rollout> {
+    let own = service.rollout.as_ref().filter(|own| own.phase == Phase::Done)?;
+    let mut actions = state.deployments.get(&own.deployment)?.actions();
+    actions.find(|action| action.service == service.id && action.kind == ActionKind::Restart)?;
+    let mut others = peers(state, service).filter_map(|other| other.rollout);
+    others.any(|it| it.deployment == own.deployment && it.phase != Phase::Done).then_some(own)
+}
+
 /// Returns whether the unexpected end of an instance fails the running deployment.
 pub(crate) fn is_fatal(
     state: &State,
@@ -60,7 +70,8 @@ pub(crate) fn is_fatal(
     (service, instance): (&Service, &Instance),
     end: &Status,
 ) -> bool {
-    let Some((rollout, target)) = service.active_rollout().zip(service.target()) else {
+    let rollout = service.active_rollout().or_else(|| rollout_of_set(state, service));
+    let Some((rollout, target)) = rollout.zip(service.target()) else {
         return false;
     };
     // Instances that wait for their dependants to stop first cannot fail the rollout of a stop.
@@ -77,6 +88,8 @@ pub(crate) fn is_fatal(
     if service.is_removed || service.is_outdated(instance, target) || crate::planted("CrashIgnored")
     {
         return false;
+    } else if rollout.phase == Phase::Done {
+        return is_crash;
     } else if service.updated_by(target).is_some() || is_heir(state, service) {
         let is_final = is_overdue || !may_await_dependency(state, service, instance);
         return is_crash && is_final || has_failed_to_launch(end);

@@ -52,8 +52,9 @@ impl Roster {
         members: &[Member<'_>],
     ) -> Option<Self> {
         let others: Vec<_> = peers(state, service).collect();
+        let leaves_set = service.is_removed && others.iter().any(|other| continues(other));
         if others.is_empty() && !is_own_set(service)
-            || !continues(service)
+            || !continues(service) && !leaves_set
             || crate::planted("MembersStopTogether")
         {
             return None;
@@ -99,7 +100,9 @@ impl Roster {
         for member in members.iter().filter(|member| !member.instance.is_stopped()) {
             let instance = member.instance;
             let leaves = scale == 0 || member.is_surplus();
-            count.retiring += usize::from(leaves && instance.silence.is_none());
+            // The member of a removed service keeps running until its turn.
+            let is_retiring = leaves && (!service.is_removed || instance.stopping.is_some());
+            count.retiring += usize::from(is_retiring && instance.silence.is_none());
             self.has_urgent |= member.is_serving && service.shutdowns.contains_key(&instance.agent);
             if !leaves && is_up(state, service, member) {
                 count.up += 1;
@@ -146,7 +149,9 @@ impl Roster {
         let requests = [leaving_since, pending_move(state, service, instance)];
         let requested_at = requests.into_iter().flatten().fold(service.current.at, Time::max);
         let task = instance.tasks.first()?.id.clone();
-        Some(Turn { task, cause, since: self.progress_at.max(requested_at) })
+        let is_inferred = matches!(&cause, TurnCause::Down(other) if *other != service.id)
+            && service.current.spec.lifecycle.members.is_none();
+        Some(Turn { task, cause, is_inferred, since: self.progress_at.max(requested_at) })
     }
 
     /// Counts a member as stopping.
@@ -157,7 +162,7 @@ impl Roster {
         cause: StopCause,
     ) {
         self.own.up = self.own.up.saturating_sub(usize::from(is_up(state, service, member)));
-        self.own.retiring += usize::from(cause == StopCause::Surplus);
+        self.own.retiring += usize::from(matches!(cause, StopCause::Surplus | StopCause::Removed));
     }
 }
 

@@ -33,7 +33,11 @@ pub(super) fn store(fingerprint: u64) -> Spec {
     spec
 }
 
-fn deploy_peers(harness: &mut Harness, fingerprint: u64, edit: impl Fn(usize, &mut Spec)) -> Uuid {
+pub(super) fn deploy_peers(
+    harness: &mut Harness,
+    fingerprint: u64,
+    edit: impl Fn(usize, &mut Spec),
+) -> Uuid {
     let member = |(index, id): (usize, &&str)| {
         let mut spec = mounting(fingerprint, &[format!("data{index}").as_str()], true);
         spec.lifecycle.monitor = Some(Seconds::of(3.0));

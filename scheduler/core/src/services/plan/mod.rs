@@ -200,7 +200,7 @@ impl<'a> Planner<'a> {
                 self.hold_for(Some(DataHold::Unkept(withdrawn.instance.agent)));
                 continue;
             }
-            if needs_others && self.awaits_turn(withdrawn) {
+            if (needs_others || cause == StopCause::Removed) && self.awaits_turn(withdrawn) {
                 self.has_deferred |= cause == StopCause::Surplus;
                 continue;
             }
