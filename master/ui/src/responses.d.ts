@@ -137,6 +137,7 @@ export type Container = {
   readinessChecks?: Array<ReadinessCheck>;
   requiredPaths?: Array<string>;
   resources: Resources;
+  sharedPaths?: Array<string>;
   tty?: boolean;
   user?: string | null;
 };
