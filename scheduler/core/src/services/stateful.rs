@@ -224,13 +224,12 @@ pub(super) fn retired(
     desired: usize,
 ) -> Vec<(Uuid, StopCause)> {
     let mut returning = returning(view, service, members);
+    returning.retain(|it| !withdrawn.contains(&(it.instance.id, StopCause::Surplus)));
     if returning.is_empty() {
         return Vec::new();
     }
     let kept = members.iter().filter(|it| {
-        !it.is_surplus()
-            && !is_discarded(view, service, it.instance)
-            && !withdrawn.contains(&(it.instance.id, StopCause::Surplus))
+        it.has_slot(view, service) && !withdrawn.contains(&(it.instance.id, StopCause::Surplus))
     });
     let is_usable = |it: &Instance| {
         view.cluster.agents.get(&it.agent).is_some_and(|it| it.is_active())

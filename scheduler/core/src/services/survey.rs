@@ -96,6 +96,11 @@ impl Member<'_> {
         self.instance.stopping.is_some_and(|it| it.cause == StopCause::Surplus)
     }
 
+    /// Returns whether it has a place in its service, whether or not it runs.
+    pub(super) fn has_slot(&self, view: View<'_>, service: &Service) -> bool {
+        !self.is_surplus() && !super::stateful::is_discarded(view, service, self.instance)
+    }
+
     /// Returns whether it is a stateful instance that was scaled down, but cannot be stopped until its agent returns.
     pub(super) fn is_stranded(&self) -> bool {
         self.is_surplus()

@@ -93,7 +93,11 @@ impl Roster {
             Scale::Count(_) | Scale::PerAgent => 0,
         };
         let completed = Tally::of(state, service, &version.spec, scale).succeeded;
-        let mut count = Count { desired: scale.saturating_sub(completed), ..Count::default() };
+        // The store counts a surplus member until that has left.
+        let is_store = scale > 0 && version.spec.needs.is_stateful();
+        let slots = members.iter().filter(|it| is_store && it.has_slot(view, service)).count();
+        let desired = scale.max(slots).saturating_sub(completed);
+        let mut count = Count { desired, ..Count::default() };
         let kept = members.iter().filter(|member| !member.is_surplus());
         self.agents.extend(kept.map(|member| member.instance.agent));
         self.agents.extend(volume_agent(state, view, service));

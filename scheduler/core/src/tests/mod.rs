@@ -22,6 +22,7 @@ mod latecomers;
 mod lending;
 mod lifecycle;
 mod lost_transfers;
+mod member_scaling;
 mod member_services;
 mod members;
 mod mount_spellings;

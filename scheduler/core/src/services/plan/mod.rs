@@ -260,13 +260,14 @@ impl<'a> Planner<'a> {
         self.plan.ended = Tally::of(self.state, self.service, &self.target.spec, desired);
         self.plan.site = site(self.state, self.view, &self.target.spec);
         let ceiling = ceiling + usize::from(crate::planted("SurgeExceeded"));
-        self.scale_down(desired, in_place);
+        // A member that is down must return before a surplus one may stop.
+        let slots = desired + self.scale_down(desired, in_place);
         let canaries = self.canaries(desired);
-        if canaries.is_some() && is_rescaled(self.target) {
+        if canaries.is_some() && is_rescaled(self.target) && slots == desired {
             self.scale_down_outdated(desired);
         }
         let retired =
-            stateful::retired(self.view, self.service, &self.members, &self.plan.withdraw, desired);
+            stateful::retired(self.view, self.service, &self.members, &self.plan.withdraw, slots);
         self.plan.withdraw.extend(retired);
         // An old instance keeps running while its successor could not get its volumes.
         let lacks_volumes = matches!(self.plan.site, Some(Site::Nowhere(_)));
@@ -280,7 +281,7 @@ impl<'a> Planner<'a> {
         });
         let hold = older.map(|it| DataHold::Unkept(it.instance.agent));
         self.hold_for(hold);
-        self.plan_launches(desired, ceiling, canaries, vacant);
+        self.plan_launches(slots, ceiling, canaries, vacant);
         if lacks_volumes || self.plan.preparers.iter().any(|(_, agent)| agent.is_none()) {
             self.plan.waiting = self.plan.waiting.max(self.standing(Standing::Outdated));
         }

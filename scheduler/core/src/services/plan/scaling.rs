@@ -1,22 +1,54 @@
 //! Stops the instances that a service's scale has no place for.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use statemachine::AgentId;
 
 use super::Planner;
+use crate::members::is_own_set;
 use crate::model::StopCause;
 use crate::placement::is_eligible;
 use crate::services::surplus::awaits_contact;
-use crate::services::survey::{Standing, is_replaced_in_place};
+use crate::services::survey::{Member, Standing, is_replaced_in_place};
 
-impl Planner<'_> {
-    pub(super) fn scale_down(&mut self, desired: usize, in_place: bool) {
-        let surplus = self.standing(Standing::Current).saturating_sub(desired);
-        if surplus == 0 {
-            return;
+impl<'a> Planner<'a> {
+    /// Withdraws the surplus instances. Returns how many of them keep their slots until their turns.
+    pub(super) fn scale_down(&mut self, desired: usize, in_place: bool) -> usize {
+        let is_store = is_own_set(self.service) && self.target.spec.needs.is_stateful();
+        if is_store && self.target.spec.is_compose() {
+            return self.vacate_slots(desired);
         }
-        let mut stopped = self.select(|it| it.standing == Standing::Current);
+        // An outdated member that has no successor leaves its set, which its application must learn.
+        let is_counted = |it: &Member<'_>| {
+            it.standing == Standing::Current || is_store && it.standing == Standing::Outdated
+        };
+        let surplus = self.count(is_counted).saturating_sub(desired);
+        if surplus > 0 {
+            self.withdraw_surplus(self.select(is_counted), desired, in_place);
+        }
+        0
+    }
+
+    /// Withdraws the members with the highest slots, whatever their state, because the file names the others.
+    fn vacate_slots(&mut self, desired: usize) -> usize {
+        let (view, service) = (self.view, self.service);
+        let mut excess = self.select(|member| member.has_slot(view, service));
+        excess.sort_by_key(|member| Reverse(member.instance.index));
+        excess.truncate(excess.len().saturating_sub(desired));
+        let (stopped, mut running): (Vec<_>, Vec<_>) =
+            excess.iter().copied().partition(|member| member.instance.is_stopped());
+        self.plan.withdraw.extend(stopped.iter().map(|it| (it.instance.id, StopCause::Surplus)));
+        let count = running.len();
+        running.retain(|member| member.instance.stopping.is_none());
+        self.has_deferred |= running.len() < count;
+        let before = self.plan.withdraw.len();
+        self.withdraw(&running, StopCause::Surplus);
+        count - (self.plan.withdraw.len() - before)
+    }
+
+    fn withdraw_surplus(&mut self, mut stopped: Vec<Member<'a>>, desired: usize, in_place: bool) {
+        let surplus = stopped.len() - desired;
         if awaits_contact(&stopped, desired) {
             self.has_deferred = true;
             return;
