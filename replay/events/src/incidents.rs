@@ -142,11 +142,13 @@ pub fn time_text(milliseconds: u64) -> String {
     moment_text(Time(milliseconds))[..19].replace('T', " ")
 }
 
+/// Shortens a long line in the middle, because an error ends with its remedy.
 fn cut(line: String) -> String {
-    match line.char_indices().nth(LINE_CHARS_MAX) {
-        Some((end, _)) => format!("{}…", &line[..end]),
-        None => line,
+    let (chars, kept): (Vec<char>, _) = (line.chars().collect(), LINE_CHARS_MAX / 2);
+    if chars.len() <= LINE_CHARS_MAX {
+        return line;
     }
+    chars[..kept].iter().chain(&['…']).chain(&chars[chars.len() - kept..]).collect()
 }
 
 impl Report {
@@ -350,5 +352,12 @@ mod tests {
             let omitted = format!("and {} more", count.saturating_sub(CONSEQUENCES_MAX));
             assert_eq!(text.contains(&omitted), count > CONSEQUENCES_MAX, "{text}");
         }
+    }
+
+    #[test]
+    fn a_long_line_keeps_its_remedy() {
+        let line = cut(format!("cannot start: {}; run this", "ä".repeat(LINE_CHARS_MAX)));
+        assert!(line.starts_with("cannot start") && line.ends_with("; run this"), "{line}");
+        assert_eq!(line.chars().count(), LINE_CHARS_MAX + 1);
     }
 }
