@@ -8,7 +8,7 @@ use super::short;
 use crate::node::{Diagnostic, Diagnostics, Directive, Node, Result, Value};
 use crate::syntax::growth::Growth;
 use crate::syntax::paths::{clean, resolve};
-use crate::syntax::scalar::Scalar;
+use crate::syntax::scalar::{Scalar, flag};
 use crate::syntax::{units, words};
 
 /// The maximum edit distance of a suggested key.
@@ -176,11 +176,7 @@ fn number(value: f64) -> String {
 fn quantity(scalar: Scalar<'_>, shape: Shape) -> Option<Value> {
     let text = scalar.spell();
     Some(match shape {
-        Shape::Flag | Shape::OptOut => match text.to_ascii_lowercase().as_str() {
-            "true" | "y" | "yes" | "on" => Value::Plain("true".into()),
-            "false" | "n" | "no" | "off" => Value::Plain("false".into()),
-            _ => return None,
-        },
+        Shape::Flag | Shape::OptOut => Value::Plain(flag(&text)?.to_string()),
         Shape::Integer | Shape::Ulimit => Value::Plain(text.parse::<i64>().ok()?.to_string()),
         Shape::Float => {
             let single = text.parse::<f32>().ok().filter(|it| it.is_finite())?;

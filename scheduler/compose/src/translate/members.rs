@@ -4,13 +4,14 @@ use scheduler_core::template::Members;
 
 use super::context::{Context, Draft};
 use crate::node::Node;
+use crate::syntax::scalar::flag;
 
 const FIELD: &str = "lifecycle/members";
 
 /// Reads the setting: a boolean, the name of a set, or a mapping. Admission's errors are reported at these lines.
 pub(super) fn translate(context: &mut Context<'_>, draft: &mut Draft<'_>, node: &Node) {
     let mut members = Members::default();
-    match node.as_str() {
+    match flag(node.as_str()) {
         _ if !node.is_scalar() => {
             context.settings(node, &["max_down", "may_stop", "ordered", "set"]);
             members.set = node.get("set").map(|name| name.as_str().to_owned());
@@ -19,9 +20,8 @@ pub(super) fn translate(context: &mut Context<'_>, draft: &mut Draft<'_>, node: 
             members.ordered = context.flag(Some(node), "ordered").unwrap_or_default();
             members.may_stop = node.get("may_stop").map_or_default(|it| command(context, it));
         }
-        "true" => {}
-        "false" => members.independent = true,
-        name => members.set = Some(name.to_owned()),
+        Some(is_member) => members.independent = !is_member,
+        None => members.set = Some(node.as_str().to_owned()),
     }
     if draft.is_global() && !members.independent {
         context.error(node, "the instances of a global service form no set; use replicas");

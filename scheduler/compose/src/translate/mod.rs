@@ -78,6 +78,7 @@ impl Project {
         let mut growth = self.growth();
         volumes_from::expand(&mut model, &mut growth).map_err(|error| vec![error])?;
         count_references(&model, &mut growth).map_err(|error| vec![error])?;
+        slots::normalize(&mut model);
         if let Some(run) = &target.one_off {
             add_one_off(&mut model, run);
         }

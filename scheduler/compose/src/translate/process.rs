@@ -23,6 +23,7 @@ const FLAGS: [Flag; 29] = [
 ];
 
 pub(super) fn command<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
+    super::slots::check_command(context, draft);
     let mut arguments = Vec::new();
     if let Some(entrypoint) = draft.take("entrypoint") {
         let mut words = entrypoint.items().iter().map(Node::as_str);

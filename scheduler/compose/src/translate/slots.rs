@@ -7,12 +7,49 @@ use super::application::Kind;
 use super::context::{Context, Draft, add, megabytes};
 use super::names::volume_name;
 use super::volumes::{VOLUME_MEGABYTES, users};
-use crate::node::Node;
+use crate::node::{Node, Value};
 use crate::syntax::units;
+
+/// Removes the spaces that Swarm's templates allow inside the placeholder.
+fn respell(text: &str) -> String {
+    let mut parts = text.split("{{");
+    let mut result = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        match part.split_once("}}").filter(|(inner, _)| inner.trim() == ".Task.Slot") {
+            Some((_, rest)) => result.extend([TASK_SLOT, rest]),
+            None => result.extend(["{{", part]),
+        }
+    }
+    result
+}
+
+/// Gives the placeholder the only spelling that the scheduler replaces.
+pub(super) fn normalize(model: &mut Node) {
+    let rewrite = |node: &mut Node| {
+        if let Value::Plain(text) | Value::Text(text) = &mut node.value {
+            *text = respell(text);
+        }
+    };
+    for (_, service) in model.entries_of_mut("services") {
+        service.get_mut("hostname").into_iter().for_each(rewrite);
+        service.entries_of_mut("environment").for_each(|(_, value)| rewrite(value));
+    }
+}
+
+/// Warns of the placeholder in a command, where it stays as it is.
+pub(super) fn check_command(context: &mut Context<'_>, draft: &Draft<'_>) {
+    for node in ["entrypoint", "command"].into_iter().filter_map(|key| draft.node.get(key)) {
+        let words: Vec<&str> = node.items().iter().map(Node::as_str).collect();
+        if respell(&words.join(" ")).contains(TASK_SLOT) {
+            let remedy = "put it in a variable of `environment`, and run `sh -c` with $$VARIABLE";
+            context.warn(node, format!("as in Swarm, {TASK_SLOT} is not replaced here; {remedy}"));
+        }
+    }
+}
 
 /// Returns whether an entry of `volumes` stands for one volume per replica.
 pub(super) fn is_per_slot(volume: &Node) -> bool {
-    volume.str_of("name").contains(TASK_SLOT)
+    respell(volume.str_of("name")).contains(TASK_SLOT)
 }
 
 /// Gives each replica a persistent volume of its own.

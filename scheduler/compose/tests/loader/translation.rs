@@ -542,3 +542,38 @@ fn a_host_path_can_be_required_and_backed_up() {
         assert!(web(&mount(keys)).is_err_and(|it| it.contains("cannot back up /srv/db")), "{keys}");
     }
 }
+
+#[test]
+fn members_is_a_flag_in_any_spelling() {
+    let members = |value: &str| definition(&format!("x-mesolith: {{members: {value}}}"));
+    for (flag, spellings) in [("false", ["no", "off", "False"]), ("true", ["yes", "on", "TRUE"])] {
+        assert_eq!(spellings.map(members), [flag; 3].map(members));
+    }
+    assert_eq!(members("none")["lifecycle"]["members"]["set"], "none");
+}
+
+#[test]
+fn the_placeholder_of_the_slot_may_have_spaces() {
+    let translated = |slot: &str| {
+        let file = "services: {db: {image: a, hostname: 'db-SLOT', environment: {A: '{{ .B }}SLOT{{'}, volumes: ['data:/a']}}\n\
+                    volumes: {data: {name: 'data-SLOT'}}";
+        let application = translate(&file.replace("SLOT", slot), &Target::default());
+        json!(application.expect("valid").workloads[0].template())
+    };
+    let template = translated("{{ .Task.Slot }}");
+    assert_eq!(template, translated("{{.Task.Slot}}"));
+    assert_eq!(template["volumes"][0]["name"], "data");
+    assert_eq!(template["containers"][0]["environment"]["A"], "{{ .B }}{{.Task.Slot}}{{");
+}
+
+#[test]
+fn the_placeholder_of_the_slot_in_a_command_is_warned_of() {
+    for (keys, expected) in [
+        ("command: serve --id {{ .Task.Slot }}", &["services.web.command"][..]),
+        ("entrypoint: [serve, 'n{{.Task.Slot}}']", &["services.web.entrypoint"]),
+        ("command: serve --format {{.Name}}", &[]),
+    ] {
+        let warnings = web(keys).expect("valid").warnings;
+        assert_eq!(warnings.iter().map(|it| it.key.as_str()).collect::<Vec<_>>(), expected);
+    }
+}
