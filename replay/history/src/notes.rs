@@ -3,7 +3,7 @@
 use event_log::workloads::path_of;
 use platform_state::{Event as Platform, audit, backups, failover, namespaces};
 use scheduler_core::model::operations::Target;
-use scheduler_core::model::{EndCause, Outcome, RunCause, StopCause, Verdict, Workload};
+use scheduler_core::model::{EndCause, Outcome, Refusal, RunCause, StopCause, Verdict, Workload};
 use scheduler_core::template::COPY_OF_LABEL;
 use scheduler_core::{Event as Scheduled, Record};
 use statemachine::{AgentId, Event, TaskState};
@@ -250,6 +250,7 @@ fn of_scheduler(event: &Scheduled) -> Vec<(Object, Category)> {
         | Scheduled::InstanceContactChanged { silence: Some(_), .. }
         | Scheduled::AttemptEvacuated { .. }
         | Scheduled::SlotsSkipped { .. }
+        | Scheduled::StopRefusalChanged { refusal: Some(Refusal::NotNow(_)), .. }
         | Scheduled::AgentHealthChanged { fault: Some(_), .. } => Category::Failure,
         Scheduled::InstanceWithdrawn { stopping, .. } if stopping.cause == StopCause::Evacuated => {
             Category::Failure

@@ -6,11 +6,12 @@ use history::states::States;
 use history::tenancy::Tenancy;
 use history::testing::{Step, written_with};
 use protocol::access::Rights;
-use query::incidents::{Question, Report, incidents};
+use query::incidents::{Question, Report, current_waits, incidents};
 use scheduler_core::model::{Failure, KnownCause, Scale, Spec, StopCause, Stopping, Uuid};
-use scheduler_core::services::Command;
+use scheduler_core::services::{Command, status};
+use scheduler_core::template::Members;
 use scheduler_core::testing::{job_spec, path, spec};
-use scheduler_core::{EntryWriter, Event, Record};
+use scheduler_core::{EntryWriter, Event, Host, Record};
 use statemachine::agent::{DrainAgent, Reactivate};
 use statemachine::cluster::FeatureLevel;
 use statemachine::{AgentId, Batch, TaskState, Time};
@@ -260,4 +261,32 @@ fn an_evacuation_names_the_drain_that_its_event_carries() {
     evacuated.sort_unstable();
     let expected = vec![("/web", "evacuated"), ("report", "evacuated")];
     assert_eq!((item.first, evacuated), (drained_at.0, expected), "{report}");
+}
+
+#[test]
+fn a_refused_stop_is_an_incident_and_a_current_wait() {
+    let member = |fingerprint| {
+        let (mut spec, may_stop) = (spec(fingerprint), vec!["check".into()]);
+        spec.lifecycle.members = Some(Box::new(Members { may_stop, ..Members::default() }));
+        spec
+    };
+    let mut recording = Recording::new();
+    // No agent responds to the inquiry, which counts as a refusal.
+    for (fingerprint, expected) in [(1, &[][..]), (2, &["member-set"])] {
+        recording.step(|harness| {
+            harness.deploy("db", member(fingerprint), Scale::Count(1));
+            harness.run(60, |_| ());
+            let (state, view, id) = (harness.state(), harness.host.view(), path("db"));
+            let waits = current_waits(state, view, &id, &status(state, view, &state.services[&id]));
+            assert_eq!(waits.iter().map(|it| it.kind.as_str()).collect::<Vec<_>>(), expected);
+        });
+    }
+    let (_dir, journal) = recording.finish();
+    let newest = States::at(&journal, Moment::Now).expect("a state");
+    let report = incidents(&journal, &newest, &Question::about("db", newest.time));
+    let text = report.expect("a report").to_string();
+    assert!(
+        text.contains("had a member refuse to stop") && text.contains("does not respond"),
+        "{text}"
+    );
 }

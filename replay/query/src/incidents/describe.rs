@@ -7,8 +7,8 @@ use platform_state::conditions::Code;
 use platform_state::{Event as Platform, backups, failover, people, secrets};
 use protocol::redact::uri_passwords;
 use scheduler_core::model::{
-    ActionKind, EndCause, Evacuation, Eviction, Failure, Outcome, Path, Scale, StopCause, Uuid,
-    messages,
+    ActionKind, EndCause, Evacuation, Eviction, Failure, Outcome, Path, Refusal, Scale, Skip,
+    StopCause, Uuid, messages,
 };
 use scheduler_core::{Event as Scheduled, Record};
 use statemachine::{AgentId, Event, TaskState, Time};
@@ -176,6 +176,12 @@ impl Draft {
                 );
                 self.incident.task_id = Some(task.to_string());
             }
+            Scheduled::StopRefusalChanged {
+                task, refusal: Some(Refusal::NotNow(cause)), ..
+            } => {
+                self.because(Code::MEMBER_SET, "had a member refuse to stop", cause);
+                self.incident.task_id = Some(task.to_string());
+            }
             Scheduled::DeploymentEnded {
                 outcome: Outcome::Failed { cause, rollback, .. }, ..
             } => {
@@ -200,15 +206,7 @@ impl Draft {
                 self.incident.task_id = Some(task.to_string());
                 self.agent = search.agent_of(Launched::Attempt(task), self.index)?;
             }
-            Scheduled::SlotsSkipped { skip, .. } => {
-                let cause = if skip.is_overlap {
-                    "an earlier run had not ended"
-                } else {
-                    "its time passed before a leader could start it"
-                };
-                self.because(Code::SKIPPED, "skipped a run", cause);
-                self.incident.count = skip.count.into();
-            }
+            Scheduled::SlotsSkipped { skip, .. } => self.read_skip(*skip),
             Scheduled::AgentHealthChanged { fault: Some(fault), .. } => {
                 let kind =
                     if &*fault.cause == "DISK_FULL" { Code::DISK_FULL } else { Code::HOST_FAULT };
@@ -225,6 +223,16 @@ impl Draft {
             _ => {}
         }
         Ok(())
+    }
+
+    fn read_skip(&mut self, skip: Skip) {
+        let cause = if skip.is_overlap {
+            "an earlier run had not ended"
+        } else {
+            "its time passed before a leader could start it"
+        };
+        self.because(Code::SKIPPED, "skipped a run", cause);
+        self.incident.count = skip.count.into();
     }
 
     /// Describes the end of a task. An exit status does not say why a process exited.

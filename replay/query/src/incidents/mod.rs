@@ -17,6 +17,7 @@ mod search;
 mod tests;
 mod timeline;
 mod trace;
+mod waits;
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -38,6 +39,7 @@ use self::merge::Merger;
 use self::scope::Scope;
 pub use self::search::Replayed;
 use self::search::{Found, Search};
+pub use self::waits::current_waits;
 use crate::why::WhyError;
 
 /// The number of the newest entries of each category that are read for a name, and for all that a client may view.

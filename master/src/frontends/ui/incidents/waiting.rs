@@ -1,9 +1,9 @@
-//! Adds the services that lack instances now, and the jobs that cannot start. Waiting causes no event.
+//! Adds the services that lack instances or wait for their member set now, and the jobs that cannot start. Waiting causes no event.
 
 use std::sync::Arc;
 
 use platform_state::conditions::Code;
-use query::incidents::{Incident, LIMIT_DEFAULT, Report};
+use query::incidents::{Incident, LIMIT_DEFAULT, Report, current_waits};
 use scheduler_api::Context;
 use scheduler_core::jobs::job_wait;
 use scheduler_core::services::status;
@@ -48,23 +48,21 @@ pub(super) async fn add(
             !it.is_removed && report.covers(it.id.as_str()) && context.may_view_service(it)
         });
         let statuses = services.map(|it| (it, status(context.state, context.view, it)));
-        let short: Vec<_> = statuses.filter(|(_, it)| it.serving < it.desired).collect();
+        let waiting: Vec<_> =
+            statuses.filter(|(_, it)| it.serving < it.desired || it.turn.is_some()).collect();
         // Explaining a placement evaluates every agent.
-        for (service, status) in short.iter().take(LIMIT_DEFAULT) {
-            let wait = status.reason(context.state, context.view);
-            let cause = wait.as_deref().unwrap_or("its instances are starting");
-            report.incidents.push(Incident {
-                kind: Code::WAITING.name.into(),
-                summary: format!("has {} of {} instances now", status.serving, status.desired),
-                cause: Some(protocol::redact::uri_passwords(cause).into_owned()),
-                is_description: wait.is_none(),
-                ..Incident::of_workload(service.id.as_str(), context.view.now.0)
-            });
+        for (service, status) in waiting.iter().take(LIMIT_DEFAULT) {
+            report.incidents.extend(current_waits(
+                context.state,
+                context.view,
+                &service.id,
+                status,
+            ));
         }
-        let omitted = short.len().saturating_sub(LIMIT_DEFAULT);
-        report
-            .warnings
-            .extend((omitted > 0).then(|| format!("{omitted} more services lack instances")));
+        let omitted = waiting.len().saturating_sub(LIMIT_DEFAULT);
+        report.warnings.extend(
+            (omitted > 0).then(|| format!("{omitted} more services lack instances or wait")),
+        );
         add_jobs(context, &mut report);
         report
     };
