@@ -15,6 +15,7 @@
 //! - `intent`, `membership`, `access`: what a request changes, and its authorization.
 //! - [`secrets`], [`images`]: the permissions for secrets, files and pushed images, and the references to them.
 //! - [`data`]: the guards on the data in group volumes.
+//! - [`slots`]: the guards on the volume and the host name of each replica.
 //! - [`references`]: the definitions that name a service of another group.
 
 #![forbid(unsafe_code)]
@@ -43,6 +44,7 @@ mod rules;
 pub mod schema;
 pub mod secrets;
 pub mod sharing;
+pub mod slots;
 
 pub use access::{
     authorize, authorize_adoption, authorize_any_change, authorize_destruction, is_foreign,

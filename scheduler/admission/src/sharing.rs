@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
+use container_model::TASK_SLOT;
 use scheduler_core::State;
 use scheduler_core::model::{Operator, Scale, Service, Spec, Version};
 use scheduler_core::services::{Change, Definition};
 use scheduler_core::template::{
-    Backing, Container, GroupVolume, Mount, MountSource, Rule, Template, is_system_path,
+    Backing, Container, GroupVolume, Mount, MountSource, Rule, Template, VolumeKind, is_system_path,
 };
 use statemachine::cluster::FeatureLevel;
 
@@ -159,9 +160,18 @@ fn check_volumes(state: &State, index: usize, service: &Definition) -> Result<()
                 format!("/services({index})/template/containers({number})/mounts({position})");
             let remedy =
                 if spec.is_compose() { "x-mesolith: {shared: true}" } else { "shared: true" };
+            let is_named = volume.kind.is_none_or(|kind| kind == VolumeKind::Named);
+            let own = if spec.is_compose() && is_named {
+                format!(
+                    "declare it with `name: \"{}-{TASK_SLOT}\"` to give each its own, ",
+                    volume.name
+                )
+            } else {
+                String::new()
+            };
             let cause = format!(
-                "several instances of {id} would write to the volume '{}', which corrupts a database; run one instance, mount it \
-                 read-only, or set `{remedy}` on the mount if the program allows several writers",
+                "several instances of {id} would write to the volume '{}', which corrupts a database; {own}run one instance, \
+                 mount it read-only, or set `{remedy}` on the mount if the program allows several writers",
                 volume.name
             );
             return Err(Error::invalid(path, cause));

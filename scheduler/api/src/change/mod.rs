@@ -219,6 +219,12 @@ fn check(context: Context<'_>, request: &Request, command: &Command) -> Result<V
     if matches!(events, Ok(_) | Err(Error::Locked(_))) {
         condition::check(context, request, command, events.as_deref().unwrap_or_default())?;
     }
+    // The scheduler rejects some of these changes too, but without their place and their remedy.
+    if let Command::Services(services::Command::Change(change)) = command
+        && matches!(events, Ok(_) | Err(Error::Invalid(_)))
+    {
+        scheduler_admission::slots::check(context, change)?;
+    }
     let events = events?;
     data::check_writers(context.state, request, command)?;
     if let Command::Services(services::Command::Change(change)) = command {

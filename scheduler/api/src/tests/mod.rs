@@ -31,6 +31,7 @@ mod restrictions;
 mod runs;
 mod scaling;
 mod secrets;
+mod slots;
 mod stored;
 mod typed;
 mod undo;

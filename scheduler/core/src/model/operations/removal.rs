@@ -106,7 +106,15 @@ impl Keeping {
     /// Describes a kept volume, with the command that destroys it.
     pub(super) fn describe(&self, volume: &str) -> String {
         let (group, name) = volume.rsplit_once('/').unwrap_or(("", volume));
+        // Only the volume of an instance has an index. It belongs to a service.
+        let has_index = name.contains('#');
         match self {
+            Self::Undeclared if has_index => format!(
+                "the volume '{name}' of {group} is kept; `mesolith service wipe {group} --retained` destroys it"
+            ),
+            Self::Unrequested if has_index => {
+                format!("the volume '{name}' of {group} is kept; `down -v` destroys it")
+            }
             Self::Mounted => {
                 format!("the volume '{name}' is kept, because another service or job mounts it")
             }

@@ -21,20 +21,19 @@ pub(super) fn select(
     removal: &mut Removal,
 ) -> Result<Vec<Listed>, Rejection> {
     let (after, project) = (super::withdrawn(state, view, removal)?, removal.project.clone());
-    let (shared, others): (Vec<_>, Vec<_>) = list(&after, view.cluster)
+    let (shared, mut others): (Vec<_>, Vec<_>) = list(&after, view.cluster)
         .into_iter()
         .filter(|it| it.state != VolumeState::Destroying && visible.volume(it))
         .partition(|it| it.is_group);
     let mut shared: Vec<_> = shared.into_iter().filter(|it| it.service == project).collect();
+    others.retain(|it| it.service.parent().as_ref() == Some(&project));
     shared.sort_by(|one, other| one.name.cmp(&other.name));
     let (purges, mut destroyed) = (removal.deletions.project, Vec::new());
-    // Only a removal of the whole project considers the volumes that nothing mounts.
-    let is_partial = !selection.names.is_empty() || !selection.scope.has_jobs();
     let mounted = mounted_names(state, removal);
     for volume in &shared {
         let is_own = mounted.contains(&*volume.name)
             || volume.replica_of.as_ref().is_some_and(|service| removal.services.contains(service));
-        if is_partial && !is_own {
+        if is_partial(selection) && !is_own {
             continue;
         }
         let is_used = after.retained.get(&volume.instance).is_some_and(|it| is_used(&after, it));
@@ -54,29 +53,11 @@ pub(super) fn select(
     if purges || selection.volumes != Volumes::None {
         destroyed.extend(services().flat_map(|service| unrecorded(state, &project, service)));
     }
-    if purges {
-        destroyed
-            .extend(others.into_iter().filter(|it| it.service.parent().as_ref() == Some(&project)));
-    } else if matches!(selection.volumes, Volumes::Own(_)) {
-        // An earlier removal has retained the volumes of the replicas of a service in the files.
-        let is_left = |it: &Listed| {
-            let mut declared = selection.declared.iter().flatten();
-            !is_partial
-                && state.service(&it.service).is_none()
-                && declared.any(|name| project.join(name).is_ok_and(|id| id == it.service))
-        };
-        let own: Vec<_> = others
-            .iter()
-            .filter(|it| belongs_to(state, &removal.services, it) || is_left(it))
-            .collect();
-        // An anchor returns the next instance to the files in its host paths.
-        let is_anchored = |volume: &Listed| {
-            own.iter()
-                .any(|it| it.instance == volume.instance && *it.name == *VolumeKind::ANCHOR_PREFIX)
-        };
-        destroyed.extend(own.iter().filter(|it| !is_anchored(it)).map(|it| Listed::clone(it)));
-        removal.archives = own.iter().any(|it| is_anchored(it));
-    }
+    destroyed.extend(if purges {
+        others
+    } else {
+        select_of_instances(state, selection, &others, removal)
+    });
     removal.kept.extend(destroyed.iter().filter_map(|volume| {
         let copy = copy_of(state, view.cluster, volume)?.into();
         Some(Effect::CopyKept { volume: name(volume).into(), copy })
@@ -87,6 +68,46 @@ pub(super) fn select(
         name: name(volume).into(),
     }));
     Ok(destroyed)
+}
+
+/// Only a removal of the whole project considers the volumes that nothing mounts.
+fn is_partial(selection: &Selection) -> bool {
+    !selection.names.is_empty() || !selection.scope.has_jobs()
+}
+
+/// Returns the volumes of the project's instances that a removal destroys, and adds those that it leaves without a service.
+fn select_of_instances(
+    state: &State,
+    selection: &Selection,
+    all: &[Listed],
+    removal: &mut Removal,
+) -> Vec<Listed> {
+    let is_left = |it: &Listed| !is_partial(selection) && state.service(&it.service).is_none();
+    // An earlier removal has retained the volumes of the replicas of a service in the files.
+    let is_declared = |it: &Listed| {
+        let mut declared = selection.declared.iter().flatten();
+        declared.any(|name| removal.project.join(name).is_ok_and(|id| id == it.service))
+    };
+    let (own, foreign): (Vec<&Listed>, Vec<&Listed>) = all
+        .iter()
+        .filter(|it| is_left(it) || removal.services.contains(&it.service))
+        .partition(|it| belongs_to(state, &removal.services, it) || is_left(it) && is_declared(it));
+    // An anchor returns the next instance to the files in its host paths.
+    let is_anchor = |it: &Listed| *it.name == *VolumeKind::ANCHOR_PREFIX;
+    let mut keep = |volumes: &[&Listed], cause: Keeping| {
+        let kept =
+            |it: &&Listed| Effect::VolumeKept { volume: name(it).into(), cause: cause.clone() };
+        removal.kept.extend(volumes.iter().filter(|it| !is_anchor(it)).map(kept));
+    };
+    keep(&foreign, Keeping::Undeclared);
+    if !matches!(selection.volumes, Volumes::Own(_)) {
+        keep(&own, Keeping::Unrequested);
+        return Vec::new();
+    }
+    let is_anchored =
+        |volume: &Listed| own.iter().any(|it| it.instance == volume.instance && is_anchor(it));
+    removal.archives = own.iter().any(|it| is_anchor(it));
+    own.iter().copied().filter(|it| !is_anchored(it)).cloned().collect()
 }
 
 fn name(Listed { service, name, index, .. }: &Listed) -> String {
