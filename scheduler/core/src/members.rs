@@ -8,6 +8,9 @@ use statemachine::AgentId;
 use crate::model::{Instance, Path, Scale, Service, Spec, State};
 use crate::template::{GroupVolume, MountSource, Template};
 
+/// The size of the smallest set that keeps a majority without one of its members.
+pub(crate) const REDUNDANT_SIZE_MIN: usize = 3;
+
 /// Returns whether the instances of a service are members of one set, whatever other services exist.
 pub(crate) fn is_own_set(service: &Service) -> bool {
     let spec = &service.current.spec;
@@ -39,6 +42,11 @@ pub fn set_size(state: &State, service: &Service) -> usize {
 pub(crate) fn max_down(service: &Service) -> usize {
     let settings = service.current.spec.lifecycle.members.as_ref();
     settings.and_then(|own| own.max_down).unwrap_or(1) as usize
+}
+
+/// Returns whether a set of three or more has no majority left without a host that has `on_host` of its members.
+pub(crate) fn costs_majority(size: usize, on_host: usize) -> bool {
+    size >= REDUNDANT_SIZE_MIN && size.saturating_sub(on_host) <= size / 2
 }
 
 /// Counts the running members of a service's set on an agent, if they are too many to stop and not the whole set.

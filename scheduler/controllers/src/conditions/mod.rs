@@ -8,6 +8,7 @@ mod failover;
 mod findings;
 mod hosts;
 mod links;
+mod majorities;
 mod outages;
 mod platform;
 mod recorder;

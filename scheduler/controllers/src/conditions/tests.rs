@@ -4,11 +4,13 @@ use platform_state::conditions::{Code, ENDED_MAX, Shortage, Source, State};
 use platform_state::webhooks::{Command, Kind, Subscription};
 use proptest::prelude::*;
 use scheduler_core::Host;
-use scheduler_core::model::Scale;
+use scheduler_core::model::{DiskType, Scale, Volume};
 use scheduler_core::testing::{Harness, job_spec, spec};
 use statemachine::TaskState;
 use statemachine::agent::{Cause, Disconnect};
 use statemachine::cluster::FeatureLevel;
+use statemachine::resources::Scalar;
+use task_preparation::replica::CAPABILITY;
 
 use super::{Findings, Recorder, Survey};
 
@@ -227,6 +229,35 @@ fn the_latest_failover_survives_the_truncation_of_a_cause() {
     let super::findings::Verdict::Present(problem) = verdict else { panic!("{verdict:?}") };
     let cause = problem.truncated().cause;
     assert!(cause.contains("from host50 ") && !cause.contains("from host1 "), "{cause}");
+}
+
+#[test]
+fn a_set_on_one_host_has_a_condition_only_if_another_host_could_take_a_member() {
+    let (mut harness, mut store) = (Harness::new(&[AGENT]), spec(1));
+    std::sync::Arc::make_mut(&mut store.needs).volumes.push(Volume {
+        roots: Vec::new(),
+        name: "data".into(),
+        size: Scalar(100_000),
+        max_size: None,
+        disk: DiskType::Root,
+        mount: "data".into(),
+    });
+    harness.deploy("db", store, Scale::Count(3));
+    harness.run(3, |_| ());
+    let causes = |harness: &Harness| {
+        let survey = Survey::new(harness.state(), harness.host.view(), None);
+        let own = survey.current().filter(|(_, it)| *it.code == *Code::MEMBERS_COLOCATED.name);
+        own.map(|(_, problem)| problem.cause.to_string()).collect::<String>()
+    };
+    assert_eq!(causes(&harness), "");
+
+    let mut hello = harness.host.world.hello(None, AGENT);
+    hello.description.hostname = "spare".into();
+    hello.description.capabilities = hello.description.capabilities.with(CAPABILITY);
+    harness.call(hello);
+    let cause = causes(&harness);
+    assert!(cause.contains("on node-0, and spare has none"), "{cause}");
+    assert!(cause.contains("`mesolith node drain node-0`"), "{cause}");
 }
 
 #[test]

@@ -22,6 +22,7 @@ mod latecomers;
 mod lending;
 mod lifecycle;
 mod lost_transfers;
+mod majorities;
 mod member_scaling;
 mod member_services;
 mod members;

@@ -191,8 +191,9 @@ impl Driver {
                 }
                 Step::Enter(phase) => {
                     if let (Phase::Stopping(_), Source::Agent(_)) = (&phase, &transfer.source) {
-                        // The scheduler rejects this phase until the target can start the services.
-                        outcome.progress.push((number, "pulling the images".into()));
+                        // The scheduler rejects this phase until the target can start the services, and their sets let them stop.
+                        let wait = "waiting for the images, or for a member's turn to stop";
+                        outcome.progress.push((number, wait.into()));
                     }
                     outcome.commands.push(Command::AdvanceTransfer { number, phase });
                 }

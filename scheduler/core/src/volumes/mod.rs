@@ -13,6 +13,7 @@ mod holding;
 pub mod kept;
 pub(crate) mod latecomers;
 mod listing;
+pub mod majorities;
 pub mod matching;
 pub(crate) mod members;
 mod name;

@@ -67,6 +67,13 @@ pub enum Effect {
     /// The volume stays on an agent that runs nothing.
     VolumeLeft(Arc<str>),
     VolumeDestroyed(Arc<str>),
+    /// The moves leave so many members on a host that its loss costs their set the majority. `set` is the set's first service.
+    MembersColocated {
+        set: Path,
+        host: Arc<str>,
+        count: usize,
+        size: usize,
+    },
     /// The data of a destroyed volume stays on its host as the kept copy with this id.
     CopyKept {
         volume: Arc<str>,
@@ -144,6 +151,16 @@ impl Plan {
     pub fn disruptive(&self) -> impl Iterator<Item = &Effect> {
         self.effects.iter().filter(|effect| effect.is_disruptive())
     }
+
+    /// Returns whether it has an effect. Members may gather on any host, because each move chooses its target when it starts.
+    pub(crate) fn announces(&self, effect: &Effect) -> bool {
+        self.effects.iter().any(|own| match (own, effect) {
+            (Effect::MembersColocated { set, .. }, Effect::MembersColocated { set: other, .. }) => {
+                set == other
+            }
+            _ => own == effect,
+        })
+    }
 }
 
 impl Effect {
@@ -189,6 +206,7 @@ impl Effect {
             | Self::Interrupted(id)
             | Self::Copied(id)
             | Self::Replaced(id)
+            | Self::MembersColocated { set: id, .. }
             | Self::StoppedLast(id) => Some(Workload::Service(id.clone())),
             Self::JobAwaited(name) | Self::JobInterrupted(name) | Self::JobNotCopied(name) => {
                 Some(Workload::Job(name.clone()))
@@ -288,6 +306,11 @@ impl fmt::Display for Effect {
             Self::VolumeMoved(volume) => write!(f, "volume {volume} moves to another host"),
             Self::VolumeLeft(volume) => write!(f, "volume {volume} stays on the host"),
             Self::VolumeDestroyed(volume) => write!(f, "volume {volume} is destroyed"),
+            Self::MembersColocated { set, host, count, size } => write!(
+                f,
+                "{count} of the {size} members of the set of {set} will be on {host}, whose loss then costs the majority; \
+                 `mesolith agent drain --stop-services` leaves the member in place instead"
+            ),
             Self::CopyKept { volume, copy } => {
                 write!(f, "the data of {volume} is kept for seven days as the copy {copy:.8}")
             }

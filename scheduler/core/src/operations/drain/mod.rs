@@ -92,8 +92,8 @@ impl Drain {
         }
         let Forecast { plan, moves, .. } =
             forecast(self, context.state, context.view).map_err(Rejection::Conflict)?;
-        let announced = &context.operation.plan.effects;
-        if let Some(effect) = plan.disruptive().find(|effect| !announced.contains(effect)) {
+        let announced = &context.operation.plan;
+        if let Some(effect) = plan.disruptive().find(|effect| !announced.announces(effect)) {
             return Err(Rejection::Conflict(format!(
                 "the host has changed, and its plan did not say that {effect}; repeat the command"
             )));

@@ -16,6 +16,7 @@ use crate::operations::host::data::{check_named, only_copies};
 use crate::placement::{Demand, Requirement, Source, available, explain, simulate};
 use crate::preemption::select;
 use crate::services::keeps_containers;
+use crate::volumes::majorities::concentrations;
 use crate::volumes::transfers::plan_move;
 use crate::volumes::units::{Part, Unit, units};
 
@@ -152,7 +153,27 @@ impl Planner<'_> {
                 }
             }
         }
+        self.plan_majorities(&all);
         (moves, users)
+    }
+
+    /// Announces each host that receives a member from the agent, and that the majority of its set then depends on.
+    fn plan_majorities(&mut self, all: &[Unit]) {
+        let source = self.drain.agent;
+        for found in concentrations(&self.state, all) {
+            if found.agent != source
+                && !self.drain.options.stops_services
+                && found.members.iter().any(|position| all[*position].agent() == Some(source))
+                && let Some(agent) = self.view.cluster.agents.get(&found.agent)
+            {
+                self.effects.insert(Effect::MembersColocated {
+                    set: found.set,
+                    host: agent.description.hostname.clone(),
+                    count: found.members.len(),
+                    size: found.size,
+                });
+            }
+        }
     }
 
     /// Counts a planned move, and the instances that follow it, against its target.
