@@ -185,7 +185,7 @@ from scenarios import (
     workload_requests,
     zk,
 )
-from systems import kafka, opensearch
+from systems import cassandra, kafka, opensearch
 
 SCENARIOS = {
     "tasks": tasks.run,
@@ -390,6 +390,7 @@ ON_REQUEST |= {"lost-failover": lost_failover.run, "volume-failover-spared": vol
 ON_REQUEST |= {"upgrade-masters-first": upgrade_proof.run_masters_first, "upgrade-agents-first": upgrade_proof.run_agents_first}
 ON_REQUEST |= {"patroni": patroni.run, "members": members.run, "member-stops": member_stops.run, "soak": soak.run}
 ON_REQUEST |= {"kafka": kafka.run, "opensearch": opensearch.run}
+ON_REQUEST |= {"cassandra": cassandra.run, "cassandra-scaling": cassandra.run_scaling}
 ON_REQUEST |= {"uninterrupted": uninterrupted.run, "placement": placement.run, "moves": moves.run, "grpc": ingress_grpc.run}
 
 

@@ -92,7 +92,7 @@ def rows(seed: int) -> list[Row]:
         live("placement", "placement"),
         live("moves", "moves", "retirement"),
         live("members", "members", "member-stops"),
-        live("stores", "kafka", "opensearch"),
+        live("stores", "kafka", "cassandra", "cassandra-scaling", "opensearch"),
         live("protection", "protection-long", "eviction-long", "idle-containers", "colocation-latency", "colocation-experiment"),
         live("manual", "tutorials", "guides"),
         live("applications", "compose-proof", "compose-lost-host", "second-day", "other-builders"),

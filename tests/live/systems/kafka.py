@@ -26,7 +26,7 @@ IMAGE = StandIn(
     user="appuser",
     owned=("/opt/kafka/config", *VOLUMES),
 )
-# The guide's listener for outside clients.
+# The listener for outside clients, as in docs/guides/data-systems.md.
 OUTSIDE = {
     "KAFKA_LISTENERS": "PLAINTEXT://:9092,CONTROLLER://:9093,OUTSIDE://:9094",
     "KAFKA_ADVERTISED_LISTENERS": "PLAINTEXT://kafka-{{.Task.Slot}}:9092,OUTSIDE://{{.Node.Hostname}}:2909{{.Task.Slot}}",
