@@ -66,7 +66,7 @@ pub struct Turn {
     /// The task that keeps running.
     pub task: TaskId,
     pub cause: TurnCause,
-    /// Whether it waits for another service, which no definition has named as a member.
+    /// Whether it waits for another service that no deployment is starting, and no definition has named as a member.
     pub is_inferred: bool,
     /// When the stop was requested, or a member last became ready.
     pub since: Time,

@@ -17,6 +17,7 @@ pub(super) fn check(state: &State, view: View<'_>, findings: &mut Findings) {
     let may_stop = |service: &Service| {
         let agents = service.instances.values().map(|instance| instance.agent);
         has_transfers
+            || service.is_removed
             || service.rollout.is_some()
             || service.failed_update.is_some()
             || agents.filter_map(|id| view.cluster.agents.get(&id)).any(|it| it.is_draining())

@@ -42,6 +42,8 @@ struct Count {
     up: usize,
     /// Those that leave the set, and have not stopped yet.
     retiring: usize,
+    /// Those that are withdrawn for any cause. One that its successor has overlapped may still be handing over its state.
+    stopping: usize,
 }
 
 impl Roster {
@@ -107,6 +109,8 @@ impl Roster {
             // The member of a removed service keeps running until its turn.
             let is_retiring = leaves && (!service.is_removed || instance.stopping.is_some());
             count.retiring += usize::from(is_retiring && instance.silence.is_none());
+            count.stopping +=
+                usize::from(instance.stopping.is_some() && instance.silence.is_none());
             self.has_urgent |= member.is_serving && service.shutdowns.contains_key(&instance.agent);
             if !leaves && is_up(state, service, member) {
                 count.up += 1;
@@ -136,6 +140,7 @@ impl Roster {
         }
         let others_up = self.own.up.saturating_sub(usize::from(is_up(state, service, member)));
         let own_down = self.own.desired.saturating_sub(others_up + 1) + self.own.retiring;
+        let own_down = own_down.max(self.own.stopping);
         let down = own_down + self.lacking.iter().map(|(_, count)| count).sum::<usize>();
         let cause = match service.refusal_of(instance) {
             _ if down >= self.max_down && !is_whole_set => {
@@ -153,7 +158,9 @@ impl Roster {
         let requests = [leaving_since, pending_move(state, service, instance)];
         let requested_at = requests.into_iter().flatten().fold(service.current.at, Time::max);
         let task = instance.tasks.first()?.id.clone();
-        let is_inferred = matches!(&cause, TurnCause::Down(other) if *other != service.id)
+        // The wait for a member that is being updated is short, and needs no remedy.
+        let is_idle = |id: &Path| state.services.get(id).is_some_and(|it| it.rollout.is_none());
+        let is_inferred = matches!(&cause, TurnCause::Down(other) if *other != service.id && is_idle(other))
             && service.current.spec.lifecycle.members.is_none();
         Some(Turn { task, cause, is_inferred, since: self.progress_at.max(requested_at) })
     }
@@ -166,6 +173,7 @@ impl Roster {
         cause: StopCause,
     ) {
         self.own.up = self.own.up.saturating_sub(usize::from(is_up(state, service, member)));
+        self.own.stopping += 1;
         self.own.retiring += usize::from(matches!(cause, StopCause::Surplus | StopCause::Removed));
     }
 }

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use statemachine::TaskState;
 
 use super::group_volumes::mounting;
-use super::members::{PEERS, deploy_peers, serving_peers, three_peers};
+use super::members::{PEERS, deploy_peers, running, serving_peers, three_peers, with};
 use super::{AGENT, fingerprints, outcome, reason};
 use crate::members::belongs;
 use crate::model::{Outcome, Scale};
 use crate::services::{Change, Command};
-use crate::template::Image;
-use crate::testing::{Harness, path};
+use crate::template::{Image, Members};
+use crate::testing::{Harness, path, spec};
 
 fn remove(harness: &mut Harness, ids: &[&str]) {
     let deleted = ids.iter().map(|id| path(id)).collect();
@@ -82,4 +82,13 @@ fn members_may_differ_in_the_version_of_their_image() {
         }
         assert_eq!(belongs(harness.state(), &harness.state().services[&path("a/alpha")]), is_set);
     }
+}
+
+#[test]
+fn members_without_volumes_stop_in_turn_although_their_successors_serve() {
+    let member = |fingerprint| with(spec(fingerprint), Members::default());
+    let mut harness = running(member(1), 3);
+    harness.deploy("db", member(2), Scale::Count(3));
+    harness.run(30, |it| assert!(stopping(it) <= 1 && it.serving("db") >= 2));
+    assert_eq!(fingerprints(&harness, "db"), [2, 2, 2]);
 }
