@@ -47,11 +47,12 @@ pub(super) async fn await_removal(
 ) -> anyhow::Result<()> {
     let started = Instant::now();
     for id in ids {
-        let mut notice = Some(format!("waiting for the removal of {id}"));
+        let mut shown = None;
         let is_leaving = |it: &ServiceSummary| it.id == *id && it.state == ServiceState::Removing;
-        while starting_with(leader, id).await?.iter().any(is_leaving) {
-            if let Some(notice) = notice.take() {
-                say(&notice);
+        while let Some(service) = starting_with(leader, id).await?.into_iter().find(is_leaving) {
+            let reason = service.reason.map_or_default(|reason| format!(": {reason}"));
+            if shown.replace(reason.clone()).is_none_or(|earlier| earlier != reason) {
+                say(&format!("waiting for the removal of {id}{reason}"));
             }
             ensure!(
                 started.elapsed() < timeout,
