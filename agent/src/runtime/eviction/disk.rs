@@ -21,7 +21,12 @@ use super::results;
 use super::walks::SPACING;
 use super::workloads::{Workload, Workloads};
 use crate::runtime::logs;
-use crate::volumes::CopyStore;
+
+/// Data that gives way before anything is evicted.
+pub(crate) trait Expendable: std::fmt::Debug + Send + Sync {
+    /// Deletes such data from the disk of a directory while `is_short` holds.
+    fn give_way(&self, directory: &Path, is_short: &mut dyn FnMut() -> bool);
+}
 
 const RESERVE_BYTES: u64 = 2 << 30;
 const RESERVE_DIVISOR: u64 = 10;
@@ -78,12 +83,12 @@ fn is_new(directory: &Path) -> bool {
 pub(super) struct Disk {
     work_dir: PathBuf,
     docker_volumes: PathBuf,
-    copies: Arc<CopyStore>,
+    copies: Arc<dyn Expendable>,
     pub(super) reserve_mb: u64,
 }
 
 impl Disk {
-    pub(super) fn of(config: &Flags, copies: Arc<CopyStore>) -> Self {
+    pub(super) fn of(config: &Flags, copies: Arc<dyn Expendable>) -> Self {
         let (work_dir, reserve_mb) = (config.work_dir.clone(), reserve_bytes(config) >> 20);
         Self { work_dir, docker_volumes: docker_volumes(config), copies, reserve_mb }
     }
@@ -306,7 +311,7 @@ impl DiskMonitor {
     fn relieve_host<'a>(&mut self, users: &'a [DiskUser], free_mb: u64, relief: &mut Relief<'a>) {
         let mut now_mb = self.disk.free_mb();
         // The last measurement also decides about evictions, so none begins while a copy could give way.
-        self.disk.copies.relieve(&self.disk.work_dir, || {
+        self.disk.copies.give_way(&self.disk.work_dir, &mut || {
             now_mb = self.disk.free_mb();
             now_mb < self.disk.reserve_mb
         });

@@ -9,11 +9,10 @@ use std::time::Duration;
 use agent_config::Flags;
 
 use super::census::CensusTaker;
-use super::disk::{Disk, DiskMonitor, Reading};
+use super::disk::{Disk, DiskMonitor, Expendable, Reading};
 use super::disk_outcomes::{Outcome, Outcomes, Scope};
 use super::workloads::Workloads;
 use crate::runtime::sandboxes::Sandboxes;
-use crate::volumes::CopyStore;
 
 /// The pauses allow for a writer of a megabyte per millisecond.
 const PAUSE_MS: (u64, u64) = (250, 5000);
@@ -32,7 +31,7 @@ impl DiskMonitors {
         config: &Flags,
         workloads: Workloads,
         sandboxes: Sandboxes,
-        copies: Arc<CopyStore>,
+        copies: Arc<dyn Expendable>,
     ) -> Self {
         Self {
             disk: Disk::of(config, copies),

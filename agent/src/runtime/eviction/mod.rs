@@ -25,6 +25,7 @@ use agent_config::Flags;
 use agent_containers::containerizer::mesos::MesosContainerizer;
 use agent_shim::cgroups::Cgroups;
 
+pub(crate) use self::disk::Expendable;
 pub(crate) use self::disk::reserve_bytes as disk_reserve_bytes;
 use self::disk_monitors::DiskMonitors;
 use self::memory::MemoryMonitor;
@@ -33,14 +34,13 @@ use self::workloads::Workloads;
 use super::event_loop::SharedData;
 use super::periodic::repeat;
 use super::sandboxes::Sandboxes;
-use crate::volumes::CopyStore;
 
 /// Starts the monitors, which run until the result is dropped.
 pub(crate) fn start(
     config: &Flags,
     cgroups: Option<Arc<Cgroups>>,
     sandboxes: Sandboxes,
-    copies: Arc<CopyStore>,
+    copies: Arc<dyn Expendable>,
     (data, containerizer, feed): (SharedData, Arc<MesosContainerizer>, Feed),
 ) -> Vec<mpsc::Sender<()>> {
     if !config.eviction.is_enabled() {

@@ -21,6 +21,7 @@ use tokio::sync::Notify;
 use super::changes;
 use super::host::{TRASH, component};
 use super::kept::{CONFLICTS, data_of, describe, lock, pins};
+use crate::runtime::eviction::Expendable;
 
 /// Copies by their directories, each with the device of its filesystem.
 type Listing = BTreeMap<PathBuf, (u64, Reported)>;
@@ -99,6 +100,12 @@ fn remove_in_background(trashed: PathBuf) -> io::Result<()> {
 /// Deletes the data of a copy that has been installed on another filesystem.
 pub(super) fn discard_data(data: &Path) -> io::Result<()> {
     remove_in_background(move_to_trash(data.parent().unwrap_or(data), data)?)
+}
+
+impl Expendable for CopyStore {
+    fn give_way(&self, directory: &Path, is_short: &mut dyn FnMut() -> bool) {
+        self.relieve(directory, is_short);
+    }
 }
 
 impl CopyStore {
