@@ -6,6 +6,7 @@ use std::sync::Arc;
 use platform_state::backups::{Source, Transfer};
 use scheduler_core::testing::Harness;
 use scheduler_core::volumes::driver::{Progress, Work};
+use scheduler_core::volumes::units::{Part, units};
 use statemachine::adoption::AdmitAgent;
 use statemachine::agent::{Cause, Disconnect, TaskReport};
 use statemachine::resources::{Disk, DiskKind, DiskSource, Resource};
@@ -152,7 +153,7 @@ impl Host {
                 }
                 (true, _) => continue,
                 (false, false) if is_new => {
-                    self.start(task, ledger).map(|()| TaskState::Running)?
+                    self.start(harness, task, ledger).map(|()| TaskState::Running)?
                 }
                 (false, _) => TaskState::Failed,
             };
@@ -164,10 +165,23 @@ impl Host {
         Ok(())
     }
 
-    fn start(&mut self, task: &Task, ledger: &mut Ledger) -> Result<(), Violation> {
+    fn start(
+        &mut self,
+        harness: &Harness,
+        task: &Task,
+        ledger: &mut Ledger,
+    ) -> Result<(), Violation> {
         let (id, mut volumes) = (&task.key.task, ids(task.resources.iter()));
         let service = owner(id);
-        volumes.extend(self.volumes.keys().filter(|it| title(it) == service).cloned());
+        let mut shared: Vec<&String> =
+            self.volumes.keys().filter(|it| title(it) == service).collect();
+        // A launch names the volume of its record. The former copy of a destroyed namesake may not be set aside yet.
+        if shared.len() > 1 {
+            let all = units(harness.state(), harness.cluster());
+            let known = || all.iter().flat_map(|unit| &unit.parts).flat_map(Part::volumes);
+            shared.retain(|id| known().any(|volume| volume.id() == *id));
+        }
+        volumes.extend(shared.into_iter().cloned());
         require(!volumes.is_empty() || service.ends_with(STATELESS), CONTENT, || {
             format!("{id} starts without its volume")
         })?;
