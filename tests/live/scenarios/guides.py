@@ -18,6 +18,8 @@ from shop.images import save_all
 TOOLS = {"busybox": "busybox-static", "curl": "curl", "nft": "nftables", "openssl": "openssl", "pebble": "pebble"}
 TOOLS |= {"restic": "restic", "rsync": "rsync", "redis-server": "redis-server", "jq": "jq", "promtool": "prometheus"}
 # The reference pages whose examples use the HTTP API.
+# These have no transcript, because other scenarios run their examples.
+OWN_SCENARIOS = {"data-systems"}
 API_PAGES = ["reference/http-api", "audit/web-ui", "services/api", "services/workloads-api", "operate/monitoring"]
 # Unlike Docker Hub's Redis, Debian's rejects other hosts by default.
 REDIS = {"Entrypoint": ["sh", "-c", 'exec "$@" $([ $1 != redis-server ] || echo --protected-mode no)', "-"], "WorkingDir": "/data"}
@@ -62,7 +64,7 @@ def run(mesolith: str, _: random.Random) -> None:
         receiver.requests = {}
         threading.Thread(target=receiver.serve_forever, daemon=True).start()
         stack.callback(receiver.shutdown)
-        for page in [f"guides/{it}" for it in names] + API_PAGES:
+        for page in [f"guides/{it}" for it in names if it not in OWN_SCENARIOS] + API_PAGES:
             reader.follow(f"docs/{page}.md")
             reader.interrupt()
         assert not reader.mismatches, "the output or exit status differs from the page:\n" + "\n".join(reader.mismatches)
