@@ -185,7 +185,7 @@ from scenarios import (
     workload_requests,
     zk,
 )
-from systems import cassandra, kafka, opensearch, spark_standalone, storm
+from systems import cassandra, hadoop, kafka, opensearch, spark_standalone, storm
 
 SCENARIOS = {
     "tasks": tasks.run,
@@ -392,7 +392,7 @@ ON_REQUEST |= {"patroni": patroni.run, "members": members.run, "member-stops": m
 ON_REQUEST |= {"kafka": kafka.run, "opensearch": opensearch.run}
 ON_REQUEST |= {"cassandra": cassandra.run, "cassandra-scaling": cassandra.run_scaling}
 ON_REQUEST |= {"uninterrupted": uninterrupted.run, "placement": placement.run, "moves": moves.run, "grpc": ingress_grpc.run}
-ON_REQUEST |= {"spark-standalone": spark_standalone.run, "storm": storm.run}
+ON_REQUEST |= {"hadoop": hadoop.run, "spark-standalone": spark_standalone.run, "storm": storm.run}
 
 
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)

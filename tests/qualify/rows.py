@@ -94,7 +94,7 @@ def rows(seed: int) -> list[Row]:
         live("members", "members", "member-stops"),
         live("stores", "kafka", "cassandra", "cassandra-scaling", "opensearch"),
         live("protection", "protection-long", "eviction-long", "idle-containers", "colocation-latency", "colocation-experiment"),
-        live("job-systems", "spark-standalone", "storm"),
+        live("job-systems", "hadoop", "spark-standalone", "storm"),
         live("manual", "tutorials", "guides"),
         live("applications", "compose-proof", "compose-lost-host", "second-day", "other-builders"),
         live("sequences", "operations-proof"),
