@@ -65,6 +65,7 @@ pub mod framework {
     };
     pub use crate::model::framework::counters::FrameworkCounts;
     pub use crate::model::framework::outcome::{Fate, OUTCOMES_MAX, Outcome};
+    pub use crate::model::framework::tenant::Tenant;
     pub use crate::model::framework::{CompletedFramework, Description, Framework, UNHEARD_MAX};
 }
 

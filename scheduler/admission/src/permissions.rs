@@ -2,6 +2,7 @@
 
 use platform_state::namespaces::prefix_of;
 use protocol::access::{Action, Rights};
+use statemachine::framework::Tenant;
 
 /// A principal that may do these to every object can gain any other permission.
 const ADMINISTRATION: [Action; 3] = [Action::ChangeQuorum, Action::UpdateQuotas, Action::RunTasks];
@@ -32,6 +33,21 @@ pub fn may_change_path(rights: &Rights, path: &str) -> bool {
 /// Like [`may_change_path`], but returns a message for the client on denial.
 pub fn check_change_path(rights: &Rights, path: &str) -> Result<(), String> {
     if may_change_path(rights, path) { Ok(()) } else { Err(denial(rights)) }
+}
+
+/// Returns whether the principal is an administrator, or a member of a framework's namespace.
+pub fn may_view_tenant(rights: &Rights, tenant: &Tenant) -> bool {
+    is_member_of_tenant(rights, tenant) || is_administrator(rights)
+}
+
+/// Returns whether the principal is an administrator, or an operator of a framework's namespace.
+pub fn may_change_tenant(rights: &Rights, tenant: &Tenant) -> bool {
+    is_member_of_tenant(rights, tenant) && rights.is_operator_of(&tenant.namespace)
+        || is_administrator(rights)
+}
+
+fn is_member_of_tenant(rights: &Rights, Tenant { namespace, created_at }: &Tenant) -> bool {
+    rights.is_member_of(namespace) && rights.creation_time(namespace) == created_at.0
 }
 
 /// Returns whether the ACLs let the principal define services and jobs in some role.

@@ -232,6 +232,7 @@ impl World {
                 checkpoint: true,
                 minimums: std::collections::BTreeMap::new(),
                 failover_timeout_ms: 60_000,
+                tenant: None,
                 payload: Bytes::new(),
             },
             suppressed: Vec::new(),

@@ -98,6 +98,7 @@ fn framework_description() -> Arc<framework::Description> {
         checkpoint: true,
         minimums: [("*".into(), vec![cpus(10)])].into(),
         failover_timeout_ms: 3_600_000,
+        tenant: None,
         payload: Bytes::from_static(b"framework info"),
     })
 }

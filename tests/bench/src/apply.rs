@@ -146,6 +146,7 @@ fn set_up(bench: &mut Bench) {
             checkpoint: true,
             minimums: std::collections::BTreeMap::new(),
             failover_timeout_ms: 60_000,
+            tenant: None,
             payload: bytes::Bytes::new(),
         },
         suppressed: Vec::new(),

@@ -35,6 +35,7 @@ pub(crate) fn read(info: &FrameworkInfo) -> Description {
         checkpoint: info.checkpoint(),
         minimums: minimums(info),
         failover_timeout_ms: milliseconds(info.failover_timeout()),
+        tenant: None,
         payload: payload.encode_to_vec().into(),
     }
 }

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 use statemachine::Time;
+use statemachine::framework::Tenant;
 
 pub(crate) use self::decide::decide;
 pub use self::decide::{MEMBERS_MAX, NAMESPACES_MAX};
@@ -128,6 +129,17 @@ impl State {
     /// Returns when a namespace was created. That tells it from earlier ones of its name.
     pub fn created_at(&self, name: &str) -> Option<Time> {
         self.namespaces.get(name).copied()
+    }
+
+    /// Returns the present namespace of a name.
+    pub fn tenant(&self, name: &str) -> Option<Tenant> {
+        let (namespace, created_at) = self.namespaces.get_key_value(name)?;
+        Some(Tenant { namespace: namespace.clone(), created_at: *created_at })
+    }
+
+    /// Returns whether a namespace still exists, and was not replaced by a later one of its name.
+    pub fn is_current(&self, tenant: &Tenant) -> bool {
+        self.created_at(&tenant.namespace) == Some(tenant.created_at)
     }
 
     /// Returns the namespace of a service, group, secret or role, such as `/shop/web` or `shop/password`.

@@ -36,6 +36,7 @@ impl Wire for PlainWire {
             checkpoint: true,
             minimums: std::collections::BTreeMap::new(),
             failover_timeout_ms: 604_800_000,
+            tenant: None,
             payload: Bytes::new(),
         }
     }

@@ -2,6 +2,7 @@
 
 pub(crate) mod counters;
 pub(crate) mod outcome;
+pub(crate) mod tenant;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use crate::types::id::{AgentId, ExecutorId, FrameworkId, OfferId, Principal, Rol
 use crate::types::time::Time;
 use counters::FrameworkCounts;
 use outcome::Outcome;
+use tenant::Tenant;
 
 /// The number of executor terminations retained for a disconnected framework. The terminal updates of their tasks are
 /// always delivered.
@@ -104,6 +106,9 @@ pub struct Description {
     /// The encoded v1 `FrameworkInfo`, without id, principal, user and checkpoint.
     #[serde(rename = "b")]
     pub payload: Bytes,
+    /// The namespace that it belongs to. That never changes.
+    #[serde(rename = "t", default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<Tenant>,
 }
 
 impl Description {
@@ -125,6 +130,11 @@ pub struct CompletedFramework {
 }
 
 impl Framework {
+    /// Returns the namespace that the framework belongs to.
+    pub fn tenant(&self) -> Option<&Tenant> {
+        self.description.tenant.as_ref()
+    }
+
     /// Returns the framework's session, if it is connected.
     pub fn session(&self) -> Option<Session> {
         match self.connection {

@@ -8,6 +8,7 @@ use crate::model::constraints::OfferConstraints;
 use crate::model::effect::{Directive, Effect, FrameworkMessage};
 use crate::model::framework::counters::FrameworkCounts;
 use crate::model::framework::outcome::{Fate, Outcome};
+use crate::model::framework::tenant::Tenant;
 use crate::model::framework::{Description, Framework, UNHEARD_MAX};
 use crate::model::offer::Offer;
 use crate::types::connection::Connection;
@@ -25,6 +26,15 @@ impl State {
     /// Returns the framework with this wire id, unless it has been removed.
     pub fn framework_by_wire_id(&self, wire_id: &str) -> Option<&Arc<Framework>> {
         self.frameworks.get(self.framework_ids.get(wire_id)?)
+    }
+
+    /// Returns the namespace of a framework, removed or not.
+    pub fn tenant_of(&self, id: FrameworkId) -> Option<&Tenant> {
+        let completed = || {
+            let mut all = self.completed_frameworks.iter().map(|completed| &completed.framework);
+            all.find(|framework| framework.id == id)
+        };
+        self.frameworks.get(&id).or_else(completed)?.tenant()
     }
 
     /// Finds a framework, removed or not, by its wire id or by a unique suffix such as `0003`.
