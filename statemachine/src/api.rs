@@ -56,6 +56,7 @@ pub mod framework {
     pub use crate::commands::framework::stop::Stopped;
     pub use crate::commands::framework::subscribe::{ROLE_BYTES_MAX, ROLES_MAX, Subscribe};
     pub use crate::commands::framework::suppress::Suppress;
+    pub use crate::commands::framework::tenancy::TENANT_FRAMEWORKS_MAX;
     pub use crate::commands::framework::update::Update;
     pub use crate::events::framework::removal::{
         FrameworkDisconnected, FrameworkRemoved, FrameworkStopped,
@@ -65,7 +66,7 @@ pub mod framework {
     };
     pub use crate::model::framework::counters::FrameworkCounts;
     pub use crate::model::framework::outcome::{Fate, OUTCOMES_MAX, Outcome};
-    pub use crate::model::framework::tenant::Tenant;
+    pub use crate::model::framework::tenant::{NAMESPACE_PREFIX, Tenant};
     pub use crate::model::framework::{CompletedFramework, Description, Framework, UNHEARD_MAX};
 }
 

@@ -73,6 +73,9 @@ pub struct LaunchMessage {
     /// The names of stored secrets, by the command's variable that receives each.
     #[serde(skip_serializing_if = "is_default")]
     pub secret_variables: BTreeMap<String, String>,
+    /// The names of secrets, by the path at which each is mounted. Only a framework's task has them, and only the masters read them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub secret_mounts: BTreeMap<String, String>,
     /// The stored secret with the login for the image's registry.
     #[serde(skip_serializing_if = "is_default")]
     pub pull_secret: Option<String>,

@@ -6,12 +6,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use platform_state::images;
 use platform_state::secrets::{Command, context, normalize};
+use protocol::v1::TaskInfo;
 use scheduler_core::model::Spec;
 use scheduler_core::services::prepared_on;
 use scheduler_core::services::secrets::launched_on;
 use scheduler_core::template::{FileMetadata, Mount, MountSource};
-use statemachine::{AgentId, TaskId};
-use task_launch::Reference;
+use statemachine::task::Task;
+use statemachine::{AgentId, TaskId, TaskKey, Time};
+use task_launch::{LaunchMessage, Reference};
 use task_secrets::rpc::{Entry, Fetch, Fetched, Layout};
 use tonic::{Request, Response, Status};
 
@@ -23,6 +25,7 @@ use crate::quorum::replica::Machines;
 use crate::service::builtin::{Snapshot, decide_platform};
 use crate::service::images::locate;
 use crate::service::master::Master;
+use crate::wire::convert::decode_own;
 
 /// Serves one call.
 pub(crate) async fn serve(
@@ -64,9 +67,21 @@ fn deliver(
     let (state, cluster) = (&machines.scheduler, &machines.cluster.state);
     let denied = || {
         Status::permission_denied(
-            "stored secrets, files and images are available only to the services and jobs whose definition names them",
+            "stored secrets, files and images are available only to the services, jobs and namespaces' tasks that name them",
         )
     };
+    if let Some(framework) = cluster.framework_by_wire_id(&request.framework_id)
+        && let Some(tenant) = framework.tenant()
+    {
+        let key = TaskKey { framework: framework.id, task: request.task_id.as_str().into() };
+        // Only the agent's own report stands behind a task without an offer.
+        let task =
+            cluster.tasks.get(&key).filter(|task| task.agent == agent && task.offer.is_some());
+        let task = task.filter(|_| state.platform.namespaces.is_current(tenant));
+        let delivered =
+            task.and_then(|task| deliver_to_tenant(master, machines, task, &request.reference));
+        return delivered.ok_or_else(denied)?;
+    }
     let framework = state.framework.and_then(|it| cluster.frameworks.get(&it));
     framework.filter(|it| *it.wire_id == *request.framework_id).ok_or_else(denied)?;
     let task = TaskId::from(request.task_id.as_str());
@@ -102,14 +117,56 @@ fn deliver(
     }
 }
 
+/// Looks a reference up in the task that admission has rendered for a namespace's framework.
+fn deliver_to_tenant(
+    master: &Master,
+    machines: &Machines,
+    task: &Task,
+    reference: &str,
+) -> Option<Result<Fetched, Status>> {
+    let info: TaskInfo = decode_own(&task.payload);
+    let message = LaunchMessage::of(&info, None).ok()?;
+    let name = match Reference::parse(reference)? {
+        Reference::Secret(name) => {
+            let mut own = message.secret_variables.values().chain(&message.pull_secret);
+            own.find(|own| *own == name)?
+        }
+        Reference::Mount(path) => message.secret_mounts.get(path)?,
+        Reference::Image(name) => {
+            let container = info.container?;
+            let of_mesos = || Some(container.mesos?.image?.docker?.name);
+            let own = container.docker.map(|docker| docker.image).or_else(of_mesos)?;
+            let requested = images::Reference::split(name);
+            let is_own = images::Reference::of_image(&own)?.repository == requested.repository;
+            return is_own.then(|| image(master, requested, task.agent));
+        }
+    };
+    let current = machines.scheduler.platform.secrets.secrets.get(name.as_str());
+    Some(open(
+        master,
+        machines,
+        current.map(|secret| secret.current),
+        (name.as_str(), Mount::SECRET_MODE),
+    ))
+}
+
 fn secret(
     master: &Master,
     machines: &Machines,
     spec: &Spec,
     (name, mode): (&str, u32),
 ) -> Result<Fetched, Status> {
+    open(master, machines, spec.secrets.get(name).copied(), (name, mode))
+}
+
+fn open(
+    master: &Master,
+    machines: &Machines,
+    version: Option<Time>,
+    (name, mode): (&str, u32),
+) -> Result<Fetched, Status> {
     let store = &machines.scheduler.platform.secrets;
-    let sealed = spec.secrets.get(name).and_then(|version| store.value(name, *version));
+    let sealed = version.and_then(|version| store.value(name, version));
     let sealed = sealed
         .ok_or_else(|| Status::failed_precondition(format!("the secret '{name}' was removed")))?;
     let value = master.keyring.open(&context(name), sealed).map_err(|error| {

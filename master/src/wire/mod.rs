@@ -3,4 +3,5 @@
 pub(crate) mod builtin;
 pub(crate) mod convert;
 pub(crate) mod hooks;
+pub(crate) mod tenant;
 pub(crate) mod validate;

@@ -17,7 +17,7 @@ pub struct Directory {
     pub masters: Vec<Ipv4Addr>,
     /// By the numbers of their agents.
     pub hosts: BTreeMap<String, Host>,
-    /// By the id of a service, or `job:NAME`.
+    /// By the id of a service, `job:NAME`, or `framework:/NAMESPACE/ID`.
     pub workloads: BTreeMap<String, Workload>,
     /// Pairs of the path that an alias stands for, and the service that has it.
     aliases: BTreeSet<(String, String)>,
@@ -64,10 +64,11 @@ impl Directory {
         self.workloads.get(alias.filter(|(it, _)| it == path).map_or(path, |(_, id)| id.as_str()))
     }
 
-    /// Returns the instance or the job's task in a group that has this name, with its workload.
+    /// Returns the instance or the task in a group that has this name, with its workload.
     pub(crate) fn instance(&self, group: &str, name: &str) -> Option<(&Workload, Ipv4Addr)> {
         let of_jobs = format!("{}.", group.replace('/', "."));
-        let prefixes = [format!("{group}/"), format!("job:{}", &of_jobs[1..])];
+        let prefixes =
+            [format!("{group}/"), format!("job:{}", &of_jobs[1..]), format!("framework:{group}/")];
         let below = prefixes.iter().flat_map(|prefix| {
             self.workloads.range(prefix.clone()..).take_while(move |(id, _)| id.starts_with(prefix))
         });

@@ -17,7 +17,7 @@ pub const TRIAL: &str = "network/trial";
 pub const MASTERS: &str = "network/masters";
 /// The prefix of each [`Host`], before its agent's number.
 pub const HOSTS: &str = "network/hosts/";
-/// The prefix of each [`Workload`], before the id of a service or `job:NAME`.
+/// The prefix of each [`Workload`], before the id of a service, `job:NAME`, or `framework:/NAMESPACE/ID`.
 pub const WORKLOADS: &str = "network/workloads/";
 /// The name of the network in a `NetworkInfo`.
 pub const NAME: &str = "mesolith-cluster";
@@ -69,7 +69,7 @@ pub fn gateway(subnet: Ipv4Net) -> Ipv4Addr {
     Ipv4Addr::from_bits(subnet.network().to_bits().saturating_add(1))
 }
 
-/// A service or job.
+/// A service, a job, or the framework of a namespace.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Workload {

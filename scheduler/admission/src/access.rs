@@ -336,7 +336,7 @@ fn authorize_definition(context: Context<'_>, spec: &Spec) -> Result<(), Error> 
     context.permissions.check_priority(spec.priority).map_err(Error::Forbidden)
 }
 
-fn check_root(context: Context<'_>, spec: &Spec) -> Result<(), Error> {
+pub(crate) fn check_root(context: Context<'_>, spec: &Spec) -> Result<(), Error> {
     if context.users(spec).any(|it| is_forbidden_root(context, it)) {
         return Err(Error::Forbidden(
             "Tasks may not run as root (--root-submissions=false)".into(),

@@ -61,7 +61,7 @@ pub fn check_references(
     }
 }
 
-fn check<'a>(
+pub(crate) fn check<'a>(
     context: Context<'_>,
     spec: &Spec,
     earlier: impl Iterator<Item = &'a Spec>,

@@ -17,6 +17,7 @@
 //! - [`data`]: the guards on the data in group volumes.
 //! - [`slots`]: the guards on the volume and the host name of each replica.
 //! - [`references`]: the definitions that name a service of another group.
+//! - [`frameworks`]: the tasks and operations of a namespace's frameworks.
 
 #![forbid(unsafe_code)]
 
@@ -28,6 +29,7 @@ pub mod data;
 pub mod definition;
 mod error;
 pub mod failover;
+pub mod frameworks;
 pub mod harmless;
 mod http;
 pub mod images;

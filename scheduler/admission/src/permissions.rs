@@ -46,6 +46,18 @@ pub fn may_change_tenant(rights: &Rights, tenant: &Tenant) -> bool {
         || is_administrator(rights)
 }
 
+/// Iterates over the namespaces in which the principal may run frameworks without being an administrator.
+pub fn operated_namespaces(rights: &Rights) -> impl Iterator<Item = &str> {
+    rights.namespaces().filter_map(|(name, operates)| operates.then_some(name))
+}
+
+/// Returns whether the principal may subscribe a framework in a namespace, and make its calls.
+pub fn may_run_frameworks(rights: &Rights, Tenant { namespace, created_at }: &Tenant) -> bool {
+    operated_namespaces(rights).any(|name| *name == **namespace)
+        && rights.creation_time(namespace) == created_at.0
+        || is_administrator(rights)
+}
+
 fn is_member_of_tenant(rights: &Rights, Tenant { namespace, created_at }: &Tenant) -> bool {
     rights.is_member_of(namespace) && rights.creation_time(namespace) == created_at.0
 }

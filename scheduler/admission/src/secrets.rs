@@ -147,7 +147,7 @@ pub fn check_references(
     }
 }
 
-fn check_secrets(
+pub(crate) fn check_secrets(
     context: Context<'_>,
     spec: &Spec,
     current: Option<&Spec>,

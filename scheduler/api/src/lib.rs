@@ -22,6 +22,7 @@ pub use dispatch::{Api, read};
 pub use handlers::restores;
 pub use handlers::secrets::Upload;
 pub use routes::types;
+pub use scheduler_admission::frameworks;
 pub use scheduler_admission::{Attachment, NetworkMode, ReleaseParts, Translation};
 pub use scheduler_admission::{Context, Error, HeldPorts, Options, Request, Response, definition};
 pub use scheduler_admission::{TaskAccess, authorize_any_change, images, permissions};

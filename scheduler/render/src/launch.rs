@@ -179,7 +179,7 @@ fn hostname(cluster: &State, agent: AgentId) -> &str {
 }
 
 /// Adds the digest of a version or run to the name of the image.
-fn pinned<'a>(container: &'a Container, images: &Images) -> Cow<'a, Container> {
+pub(crate) fn pinned<'a>(container: &'a Container, images: &Images) -> Cow<'a, Container> {
     let digest = container.image.as_ref().and_then(|it| images.digest(&it.name));
     let mut container = Cow::Borrowed(container);
     if let Some(digest) = digest

@@ -11,6 +11,7 @@ mod check_plan;
 mod checks;
 mod container;
 mod environment;
+mod framework;
 mod id;
 mod launch;
 mod message;
@@ -21,6 +22,7 @@ mod task;
 
 pub use agent::{attribute, disk_root};
 pub use environment::timestamp;
+pub use framework::{FrameworkLaunch, framework_workload};
 pub use id::{
     instance_name, parse_instance, reservation_instance, reservation_labels, volume_mount,
 };

@@ -160,6 +160,15 @@ impl<'a> CandidateAgent<'a> {
             return Err(Obstacle::Constraints);
         }
         let mut fit = open.supported_by(capabilities);
+        if let Some(tenant) = framework.tenant() {
+            // Such an agent cannot confine a container.
+            if self.agent.description.is_apache_mesos() {
+                return Err(Obstacle::Constraints);
+            }
+            if !fit.resources().iter().all(|resource| tenant.may_use(resource)) {
+                fit = Cow::Owned(fit.resources().filtered(|it| tenant.may_use(it)).into());
+            }
+        }
         if let Some((_, spare)) = self.spare_memory.as_ref().filter(|it| it.0 != framework.id) {
             let capped = fit.resources().cut(|resource| {
                 if resource.name != Name::Mem || !counts(resource) {

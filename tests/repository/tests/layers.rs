@@ -30,7 +30,7 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "scheduler/admission",
         "json error schema http permissions context network definition autoscale failover restate rules launchable harmless confinement \
-         sharing reader intent membership access secrets images data slots references",
+         sharing reader intent membership access secrets images data slots references frameworks",
     ),
     ("scheduler/routes", "types route endpoint table members openapi"),
     ("scheduler/api", "views handlers dispatch change"),

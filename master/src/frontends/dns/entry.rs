@@ -204,8 +204,12 @@ pub(super) struct FrameworkEntry {
 }
 
 impl FrameworkEntry {
-    /// Returns `None` if the framework's name has no valid character.
+    /// Returns `None` if the framework's name has no valid character, or if it is in a namespace. A team could
+    /// otherwise take the names of another framework.
     pub(super) fn new(framework: &Framework) -> Option<Self> {
+        if framework.tenant().is_some() {
+            return None;
+        }
         let info: FrameworkInfo = decode_own(&framework.description.payload);
         let pid = convert::framework::pid(&framework.description).unwrap_or_default();
         let process =

@@ -32,7 +32,10 @@ pub(super) fn admit(master: &Master, realm: Realm, parts: &Parts) -> Result<(), 
     let permissions = master.access.permissions(Some(principal));
     let has_actions = match realm {
         // A framework without roles needs no permission to subscribe.
-        Realm::Scheduler => permissions.may_any(Action::RegisterFrameworks),
+        Realm::Scheduler => {
+            permissions.may_any(Action::RegisterFrameworks)
+                || scheduler_api::permissions::operated_namespaces(&permissions).next().is_some()
+        }
         _ => permissions.has_actions(),
     };
     let cause = if is_metrics_reader(principal) {
@@ -55,6 +58,8 @@ pub(super) fn admit(master: &Master, realm: Realm, parts: &Parts) -> Result<(), 
             "it is a member of no namespace; ask an administrator to run \
              `mesolith namespace grant NAMESPACE viewer {principal}`"
         )
+    } else if realm == Realm::Scheduler {
+        "a viewer runs no framework; ask an administrator to make it an operator".to_owned()
     } else if routes::members::is_open(parts.method.as_str(), &route::decode(parts.uri.path())) {
         return Ok(());
     } else {

@@ -31,7 +31,10 @@ fn reported(cluster: &statemachine::State, task: &TaskKey) -> Option<(Ipv4Addr, 
 
 /// Returns the host name that the agent gives a container without a name or a replica.
 fn default_host_name(spec: &Spec, container: String) -> String {
-    let is_docker = spec.template.containers.iter().any(Container::is_docker);
+    generated_host_name(spec.template.containers.iter().any(Container::is_docker), container)
+}
+
+pub(super) fn generated_host_name(is_docker: bool, container: String) -> String {
     if is_docker { replica::hostname(replica::container_of(&container)) } else { container }
 }
 
@@ -53,8 +56,13 @@ impl States<'_> {
     /// Returns a task's address and container, unless its agent no longer has the subnet that contains the address.
     fn address(self, agent: AgentId, task: &TaskId) -> Option<(Ipv4Addr, String)> {
         let key = TaskKey { framework: self.scheduler.framework?, task: task.clone() };
+        self.address_of(agent, &key)
+    }
+
+    /// Like [`Self::address`], for a task of any framework.
+    pub(super) fn address_of(self, agent: AgentId, key: &TaskKey) -> Option<(Ipv4Addr, String)> {
         let subnet = self.scheduler.platform.network.hosts.get(&agent)?.subnet;
-        reported(self.cluster, &key).filter(|(address, _)| subnet.contains(address))
+        reported(self.cluster, key).filter(|(address, _)| subnet.contains(address))
     }
 
     /// Returns whether a service that is not removed has this path as its id or as an alias, or publishes this port.
@@ -67,7 +75,7 @@ impl States<'_> {
     }
 
     /// Sets the limits of a workload that its network settings lack.
-    fn confine(self, workload: &mut Workload, is_private: bool) {
+    pub(super) fn confine(self, workload: &mut Workload, is_private: bool) {
         let platform = &self.scheduler.platform;
         let isolated = platform.is_isolated(workload.group()).then_some(Boundary::Isolated);
         workload.boundary = isolated.or(is_private.then_some(Boundary::Private));

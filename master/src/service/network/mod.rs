@@ -2,6 +2,7 @@
 
 pub(crate) mod assign;
 pub(crate) mod endpoints;
+mod frameworks;
 pub(crate) mod links;
 pub(crate) mod results;
 pub(crate) mod source;

@@ -24,6 +24,7 @@ const HOSTS_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(crate) struct NetworkSource {
     state: State,
+    cluster: statemachine::State,
     /// The workloads that lack the address of a task.
     services: BTreeSet<Path>,
     jobs: BTreeSet<JobName>,
@@ -55,6 +56,7 @@ impl Source for NetworkSource {
         }
         self.update_workloads(states, table);
         self.state = states.scheduler.clone();
+        self.cluster = states.cluster.clone();
     }
 }
 
@@ -68,10 +70,11 @@ impl NetworkSource {
             || old.backups.is_rehearsal() != new.backups.is_rehearsal()
             || !Arc::ptr_eq(&old.projects.projects, &new.projects.projects)
                 && !old.projects.isolated().eq(new.projects.isolated());
-        if has_lost_host
+        let has_other_policy = has_lost_host
             || has_other_isolation
-            || !old.namespaces.names().eq(new.namespaces.names())
-        {
+            || !old.namespaces.names().eq(new.namespaces.names());
+        super::frameworks::update(&self.cluster, states, has_other_policy, table);
+        if has_other_policy {
             self.services.extend(after.services.keys().cloned());
             self.jobs.extend(after.jobs.keys().cloned());
         }

@@ -3,12 +3,15 @@
 use prost::Message;
 use protocol::v1::scheduler::Call;
 use protocol::v1::scheduler::call::Type;
+use scheduler_api::Context;
+use scheduler_api::frameworks::Admission;
+use statemachine::framework::Framework;
 use statemachine::{Command, FrameworkId, State, framework, maintenance, offer, operation, task};
 
 use super::CallError;
 use crate::auth::Permissions;
-use crate::wire::convert;
 use crate::wire::validate::ValidationContext;
+use crate::wire::{self, convert};
 
 /// Converts a call. Returns `None` for a call that is accepted and has no effect, as in Mesos.
 pub(crate) fn command(
@@ -28,7 +31,7 @@ pub(crate) fn command(
             let roles = roles(call.suppress.unwrap_or_default().roles);
             framework::Suppress { framework, roles }.into()
         }
-        Type::Accept => accept(state, (framework, permissions), call).into(),
+        Type::Accept => accept(state, (framework, permissions), None, call).into(),
         Type::Decline => decline(state, framework, call).into(),
         Type::Kill | Type::Shutdown | Type::Acknowledge | Type::Reconcile | Type::Message => {
             return Ok(task_command(state, framework, r#type, call));
@@ -68,9 +71,11 @@ pub(crate) fn command(
     Ok(Some(command))
 }
 
-fn accept(
+/// Converts an ACCEPT. A namespace's framework has no operations without the `admission` context.
+pub(crate) fn accept(
     state: &State,
     (framework, permissions): (FrameworkId, &Permissions),
+    admission: Option<Context<'_>>,
     call: Call,
 ) -> offer::Accept {
     let mut accept = call.accept.unwrap_or_default();
@@ -82,12 +87,17 @@ fn accept(
     let first = offers.iter().find_map(|offer| state.offers.get(&offer.id?));
     // A framework that was removed in the meantime gets no operations.
     let known = state.frameworks.get(&framework);
-    let context = known
-        .map(|known| ValidationContext::of(state, (known, permissions), first.map(AsRef::as_ref)));
-    let operations = context.into_iter().flat_map(|context| {
-        let operations = std::mem::take(&mut accept.operations).into_iter();
-        operations.filter_map(move |operation| convert::operation::read(state, context, operation))
-    });
+    let read = |operation| {
+        let known: &Framework = known?;
+        let context = ValidationContext::of(state, (known, permissions), first.map(AsRef::as_ref));
+        let Some(tenant) = known.tenant() else {
+            return convert::operation::read(state, context, operation);
+        };
+        let agent = first.and_then(|offer| state.agents.get(&offer.agent)).map(AsRef::as_ref);
+        let admission = Admission { context: admission?, framework: known, tenant, agent };
+        wire::tenant::read(admission, context, operation)
+    };
+    let operations = std::mem::take(&mut accept.operations).into_iter().filter_map(read);
     offer::Accept {
         framework,
         operations: operations.collect(),

@@ -9,17 +9,21 @@ pub(crate) mod events;
 mod metrics;
 mod submit;
 pub(crate) mod subscribe;
+mod tenant;
 
 use std::time::Duration;
 
 use protocol::v1::FrameworkInfo;
 use protocol::v1::scheduler::Call;
 use protocol::v1::scheduler::call::Type;
+use statemachine::framework::{Description, Tenant};
 use statemachine::{Principal, Rejection};
 
 pub(crate) use submit::{Pending, submit};
 pub(crate) use subscribe::{new_stream_id, subscribe};
 
+use crate::leader::Caller;
+use crate::service::caller;
 use crate::service::master::Master;
 use crate::wire::validate::scheduler_call;
 
@@ -65,6 +69,8 @@ pub(crate) struct ValidCall {
     call: Box<Call>,
     /// Its size on the wire.
     bytes: usize,
+    /// The namespace in which a SUBSCRIBE was authorized.
+    tenant: Option<Tenant>,
 }
 
 impl ValidCall {
@@ -78,7 +84,7 @@ impl ValidCall {
     }
 }
 
-/// Runs the checks that do not depend on the cluster's state, and counts the call.
+/// Runs the checks that do not depend on a subscription, and counts the call.
 pub(crate) fn validate(
     master: &Master,
     client: Client<'_>,
@@ -90,13 +96,29 @@ pub(crate) fn validate(
         CallError::Invalid(format!("Failed to validate scheduler::Call: {cause}"))
     })?;
     metrics::received(&master.counters, r#type, &call);
+    let mut chosen = None;
     if let (Type::Subscribe, Some(subscribe)) = (r#type, &mut call.subscribe) {
-        client.apply_principal(&mut subscribe.framework_info)?;
+        let info = &mut subscribe.framework_info;
+        chosen = tenant::choose(master, client, info)?;
+        match &chosen {
+            // As for the built-in scheduler, that is the user of the tasks that name none.
+            Some(tenant) if master.config.settings().root_submissions => {
+                tenant::complete(info, tenant, "root")
+            }
+            Some(tenant) => tenant::complete(info, tenant, "nobody"),
+            None => client.apply_principal(info)?,
+        }
     }
-    Ok(ValidCall { r#type, call: Box::new(call), bytes })
+    Ok(ValidCall { r#type, call: Box::new(call), bytes, tenant: chosen })
 }
 
 impl Client<'_> {
+    /// Returns the principal that the journal records with a framework's command. In a namespace, that is the member.
+    fn caller(self, framework: &Description) -> Caller {
+        let member = self.principal.filter(|_| framework.tenant.is_some());
+        caller::scheduler(member.or(framework.principal.as_ref()))
+    }
+
     /// Fills in the authenticated principal, or checks that `info` names the same one.
     fn apply_principal(self, info: &mut FrameworkInfo) -> Result<(), CallError> {
         let Some(principal) = self.principal else { return Ok(()) };

@@ -8,12 +8,14 @@ use statemachine::framework::Framework;
 use statemachine::{Command, Rejection, Reply, State};
 use tokio::sync::oneshot;
 
-use super::command::command;
+use super::command::{accept, command};
 use super::subscribe::{read_update, record_pid};
-use super::{CallError, Client, ValidCall, acknowledge, metrics};
+use super::{CallError, Client, ValidCall, acknowledge, metrics, tenant};
+use crate::auth::Permissions;
 use crate::leader::ReplyTo;
+use crate::service::builtin::Snapshot;
+use crate::service::effects;
 use crate::service::master::Master;
-use crate::service::{caller, effects};
 
 /// A call in the leader's queue. It is executed even if this is dropped.
 #[derive(Debug)]
@@ -91,7 +93,7 @@ async fn enqueue(
             ((ReplyTo::Caller(sender), None), Some(Pending(receiver)))
         }
     };
-    let caller = caller::scheduler(framework.description.principal.as_ref());
+    let caller = client.caller(&framework.description);
     let submitted = master.inbox.submit(client.term, (command, bytes), caller, reply_to).await;
     submitted.map_err(|_| CallError::LeadershipLost)?;
     if let Some((session, directive)) = directive {
@@ -107,13 +109,29 @@ fn to_command(
     client: Client<'_>,
     ValidCall { r#type, mut call, .. }: ValidCall,
 ) -> Result<Option<Command>, CallError> {
-    let permissions = master.access.permissions(framework.description.principal.as_ref());
+    // In a namespace, admission takes the place of the ACLs.
+    let permissions = match framework.tenant() {
+        Some(_) => Permissions::default(),
+        None => master.access.permissions(framework.description.principal.as_ref()),
+    };
     if let (Type::UpdateFramework, Some(update)) = (r#type, &mut call.update_framework) {
-        client.apply_principal(&mut update.framework_info)?;
+        let info = &mut update.framework_info;
+        match framework.tenant() {
+            Some(own) => tenant::complete(info, own, &framework.description.user),
+            None => client.apply_principal(info)?,
+        }
         let mut update = read_update(framework.id, update).map_err(CallError::Invalid)?;
         permissions.check_roles(update.description.roles.iter()).map_err(CallError::Forbidden)?;
+        update.description.tenant = framework.tenant().cloned();
         record_pid(&mut update.description, client);
         return Ok(Some(update.into()));
+    }
+    if r#type == Type::Accept && framework.tenant().is_some() {
+        let snapshot = Snapshot::latest(master);
+        let context = snapshot.context(master, &permissions);
+        let accept =
+            accept(context.view.cluster, (framework.id, &permissions), Some(context), *call);
+        return Ok(Some(accept.into()));
     }
     command(state, (framework.id, &permissions), r#type, *call)
 }
@@ -136,7 +154,11 @@ fn subscribed_framework(
     wire_id: &str,
 ) -> Result<Arc<Framework>, CallError> {
     let framework = state.framework_by_wire_id(wire_id).ok_or(Rejection::FrameworkUnknown)?;
-    client.check_principal(framework.description.principal.as_deref().unwrap_or_default())?;
+    match framework.tenant() {
+        Some(own) => tenant::authorize(master, client, own)?,
+        None => client
+            .check_principal(framework.description.principal.as_deref().unwrap_or_default())?,
+    }
     let current = framework.session().and_then(|session| master.streams.stream_id(session));
     let current = current.ok_or(Rejection::FrameworkNotSubscribed)?;
     match stream_id {

@@ -8,7 +8,6 @@ use statemachine::{FrameworkId, Session};
 use super::{CallError, Client, ValidCall, events};
 use crate::leader::{Caller, ReplyTo};
 use crate::quorum::leadership::LeaderStatus;
-use crate::service::caller;
 use crate::service::master::Master;
 use crate::sessions::streams::{Encoding, Opened};
 use crate::wire::{convert, validate};
@@ -31,14 +30,17 @@ pub(crate) async fn subscribe(
     let opened = master.streams.open_scheduler(client.term, stream_id, encoding);
     let session = opened.session;
     let command = read_subscribe(&subscribe, session).and_then(|mut command| {
-        let permissions = master.access.permissions(command.description.principal.as_ref());
-        permissions.check_roles(command.description.roles.iter())?;
+        command.description.tenant = call.tenant;
+        if command.description.tenant.is_none() {
+            let permissions = master.access.permissions(command.description.principal.as_ref());
+            permissions.check_roles(command.description.roles.iter())?;
+        }
         record_pid(&mut command.description, client);
         Ok(command)
     });
     match command {
         Ok(command) => {
-            let caller = caller::scheduler(command.description.principal.as_ref());
+            let caller = client.caller(&command.description);
             let caller = Caller { is_proven: client.principal.is_some(), ..caller };
             let (command, reply_to) = ((command.into(), call.bytes), ReplyTo::Scheduler(session));
             let submitted = master.inbox.submit(client.term, command, caller, reply_to).await;

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use platform_state::namespaces::principal_of;
 use prost::Message;
 use protocol::v1::offer_filters::ResourceQuantities;
-use protocol::v1::{FrameworkInfo, OfferFilters, value};
-use statemachine::framework::{Description, Framework};
+use protocol::v1::{FrameworkInfo, Label, OfferFilters, value};
+use statemachine::framework::{Description, Framework, Tenant};
 use statemachine::quota::Amounts;
 use statemachine::resources::Scalar;
 use statemachine::{Capabilities, Role, framework_capability};
@@ -38,6 +39,23 @@ pub(crate) fn read(info: &FrameworkInfo) -> Description {
         tenant: None,
         payload: payload.encode_to_vec().into(),
     }
+}
+
+/// The label that names a framework's namespace. Agents store it, so the namespace survives the loss of the journal.
+const TENANT_LABEL: &str = "mesolith.tenant";
+
+/// Labels a framework with its namespace.
+pub(crate) fn set_tenant(info: &mut FrameworkInfo, tenant: &Tenant) {
+    let labels = &mut info.labels.get_or_insert_default().labels;
+    labels.retain(|label| label.key != TENANT_LABEL);
+    labels.push(Label { key: TENANT_LABEL.into(), value: Some(tenant.owner().to_string()) });
+}
+
+/// Returns the namespace of a framework that an agent reports. No other framework can have a namespace's principal.
+pub(crate) fn reported_tenant(info: &FrameworkInfo) -> Option<Tenant> {
+    let label = info.labels.as_ref()?.labels.iter().find(|label| label.key == TENANT_LABEL)?;
+    Tenant::of_owner(label.value())
+        .filter(|tenant| info.principal() == principal_of(&tenant.namespace))
 }
 
 /// Returns `roles` for a `MULTI_ROLE` framework, and the single `role` otherwise.

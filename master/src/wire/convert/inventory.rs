@@ -33,7 +33,11 @@ fn read_framework(
     info: &v1::FrameworkInfo,
     given: &agents::FrameworkInventory,
 ) -> Result<FrameworkInventory, Error> {
-    let description = Arc::new(framework::read(info));
+    let mut description = framework::read(info);
+    if state.cluster.feature_level >= statemachine::cluster::FeatureLevel::SAFE_DEFAULTS {
+        description.tenant = framework::reported_tenant(info);
+    }
+    let description = Arc::new(description);
     description.roles.iter().try_for_each(|name| role::validate(name))?;
     let mut tasks = BTreeMap::new();
     for reported in &given.tasks {

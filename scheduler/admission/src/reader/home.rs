@@ -26,6 +26,11 @@ pub(super) struct Home {
 }
 
 impl Home {
+    /// Describes a definition that replaces no other.
+    pub(super) fn new(namespace: Name, workload: String) -> Self {
+        Self { namespace, workload, current: None, volumes: None }
+    }
+
     /// Returns the only role that the definition can have.
     pub(super) fn role(&self, is_stateful: bool) -> &str {
         self.volumes.as_deref().filter(|_| is_stateful).unwrap_or(&self.namespace)

@@ -8,6 +8,7 @@ mod origin;
 mod ports;
 mod run_policy;
 mod service;
+mod task;
 
 use std::collections::BTreeSet;
 

@@ -200,6 +200,9 @@ impl Scheduler {
             Command::CancelOperation(id) => {
                 return Step { scheduler: self, host }.cancel_operation(id, caller);
             }
+            Command::Platform(command) => {
+                services::check_frameworks(&self.state, view.cluster, command)?
+            }
             _ => {}
         }
         let mut decision = services::decide(&self.state, view.now, seed, command)?;
@@ -274,6 +277,12 @@ impl Scheduler {
         self.reject_gone(command)?;
         if let Command::Guarded(guarded) = command {
             return self.protect(cluster, &guarded.command);
+        }
+        if let Command::Subscribe(subscribe) = command
+            && let Some(tenant) = &subscribe.description.tenant
+            && !self.state.platform.namespaces.is_current(tenant)
+        {
+            return Err(Rejection::FrameworkInvalid("the namespace was removed".into()));
         }
         let Some(own) = self.framework(cluster) else { return Ok(()) };
         match command {

@@ -37,7 +37,7 @@ pub(crate) use offers::{foreign_offers, own_pool};
 pub use oversize::never_fits;
 pub(crate) use overuse::{is_overdrawn, without_overuse};
 pub(crate) use permissions::policy;
-pub use permissions::prohibition;
+pub use permissions::{denial_on, prohibition};
 pub use requirement::{Requirement, capable_agents};
 pub(crate) use score::{SAMPLE, Score, Scorer};
 pub use site::Site;

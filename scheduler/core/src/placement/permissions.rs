@@ -99,3 +99,13 @@ pub fn prohibition(view: View<'_>, spec: &Spec, site: Option<&Site>) -> Option<S
     example
         .map(|(host, denied)| format!("no eligible agent allows it: {host} is {}", denial(denied)))
 }
+
+/// Explains why one agent cannot run a confined definition.
+pub fn denial_on(agent: &Agent, spec: &Spec) -> Option<String> {
+    let host = &agent.description.hostname;
+    if !agent.description.capabilities.has(task_preparation::replica::CAPABILITY) {
+        return Some(format!("{host} cannot confine containers; use the offer of another agent"));
+    }
+    let denied = needed(spec).into_iter().find(|permission| !policy(agent).allows(*permission))?;
+    Some(format!("{host} is {}", denial(denied)))
+}

@@ -64,7 +64,7 @@ pub(crate) use health::{health_failures, passes_checks};
 pub(crate) use homes::home_records;
 pub use monitor::MONITOR_MS;
 pub use names::former_aliases;
-pub(crate) use namespaces::owner as volume_owner;
+pub(crate) use namespaces::{check_frameworks, owner as volume_owner};
 pub use old_files::reclaimable_files;
 pub use outdated::backup_hold;
 pub use plan::Hold;

@@ -3,6 +3,7 @@
 use platform_state::images::namespace_of;
 use platform_state::namespaces::{Command, ShareMode, prefix_of, prefix_of_job, principal_of};
 use statemachine::Principal;
+use statemachine::framework::Tenant;
 
 use super::command::Rejection;
 use crate::model::{Path, Spec, State, VolumeOwner};
@@ -56,6 +57,32 @@ pub(super) fn check(state: &State, command: &platform_state::Command) -> Result<
         _ => None,
     };
     obstacle.map_or(Ok(()), |cause| Err(Rejection::Conflict(cause)))
+}
+
+/// Rejects the deletion of a namespace that has a framework, or a framework's reservation or volume.
+pub(crate) fn check_frameworks(
+    state: &State,
+    cluster: &statemachine::State,
+    command: &platform_state::Command,
+) -> Result<(), Rejection> {
+    let platform_state::Command::Namespaces(Command::DeleteNamespace { name }) = command else {
+        return Ok(());
+    };
+    let Some(tenant) = state.platform.namespaces.tenant(name) else { return Ok(()) };
+    let framework = cluster.frameworks.values().find(|it| it.tenant() == Some(&tenant));
+    let framework = framework.map(|it| format!("the framework '{}'; tear that down", it.wire_id));
+    let reservation = || {
+        cluster.agents.values().find_map(|agent| {
+            let own =
+                agent.total.iter().find(|it| Tenant::of_resource(it).as_ref() == Some(&tenant))?;
+            Some(format!(
+                "a framework's reservation {own} on {}; release that",
+                agent.description.hostname
+            ))
+        })
+    };
+    let obstacle = framework.or_else(reservation);
+    obstacle.map_or(Ok(()), |it| Err(Rejection::Conflict(format!("it contains {it} first"))))
 }
 
 /// Finds a confined service or job that runs with a template that `needs_grant`, or can.

@@ -6,4 +6,5 @@ pub(crate) mod revive;
 pub(crate) mod stop;
 pub(crate) mod subscribe;
 pub(crate) mod suppress;
+pub(crate) mod tenancy;
 pub(crate) mod update;

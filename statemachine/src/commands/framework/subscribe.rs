@@ -35,12 +35,14 @@ pub struct Subscribe {
 
 impl Decide for Subscribe {
     fn decide(&self, draft: &mut Draft<'_>) -> Result<Reply, Rejection> {
+        super::tenancy::check_subscription(draft.state(), self)?;
         check_description(&self.description, draft.context())?;
         let state = draft.state();
         let known = self.wire_id.as_ref().and_then(|wire_id| state.framework_ids.get(wire_id));
         match known.copied() {
             Some(id) => self.resubscribe(id, draft),
-            None => Ok(self.subscribe(draft)),
+            None => super::tenancy::check_capacity(state, &self.description)
+                .map(|()| self.subscribe(draft)),
         }
     }
 }

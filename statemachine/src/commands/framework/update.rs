@@ -31,6 +31,7 @@ impl Decide for Update {
             return Err(Rejection::FrameworkUnknown);
         };
         check_unchanged(&framework.description, &self.description)?;
+        super::tenancy::check_role(&self.description)?;
         let roles = &self.description.roles;
         let left = |offer: &&OfferId| {
             state.offers.get(*offer).is_some_and(|offer| !roles.contains(&offer.role))
@@ -55,7 +56,7 @@ impl Decide for Update {
 
 /// Rejects a change of the principal, user or checkpoint flag.
 fn check_unchanged(before: &Description, after: &Description) -> Result<(), Rejection> {
-    let reason = if before.principal != after.principal {
+    let reason = if before.principal != after.principal || before.tenant != after.tenant {
         "Changing framework's principal is not allowed.".to_owned()
     } else if before.user != after.user {
         unsupported("user", &before.user, &after.user)

@@ -48,8 +48,7 @@ fn check_one(volume: &Resource, caller: &Caller) -> Result<(), ConversionError> 
     let creator = volume.disk.as_ref().and_then(|disk| disk.persistence.as_ref());
     let creator = creator.and_then(|persistence| persistence.principal.as_ref());
     match caller.principal() {
-        Some(principal) if creator != Some(principal) => {
-            let principal = principal.clone();
+        Some(principal) if creator != Some(&principal) => {
             Err(ConversionError::OtherPrincipal { resource: offending(), principal })
         }
         _ => Ok(()),

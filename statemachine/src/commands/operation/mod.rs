@@ -93,10 +93,13 @@ pub(crate) enum Caller {
 
 impl Caller {
     /// Returns the principal that reservations and volumes must name.
-    fn principal(&self) -> Option<&Principal> {
+    fn principal(&self) -> Option<Principal> {
         match self {
-            Self::Framework(description, _) => description.principal.as_ref(),
-            Self::Operator(principal) => principal.as_ref(),
+            Self::Framework(description, _) => match &description.tenant {
+                Some(tenant) => Some(tenant.owner()),
+                None => description.principal.clone(),
+            },
+            Self::Operator(principal) => principal.clone(),
         }
     }
 

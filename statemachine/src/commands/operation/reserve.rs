@@ -67,9 +67,8 @@ fn check_one(resource: &Resource, caller: &Caller) -> Result<(), ConversionError
         return Err(ConversionError::NotRefined(offending()));
     }
     if let Some(principal) =
-        caller.principal().filter(|principal| last.principal.as_ref() != Some(*principal))
+        caller.principal().filter(|principal| last.principal.as_ref() != Some(principal))
     {
-        let principal = principal.clone();
         return Err(ConversionError::OtherPrincipal { resource: offending(), principal });
     }
     if resource.revocable {

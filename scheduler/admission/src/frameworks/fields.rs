@@ -1,0 +1,59 @@
+//! Names the fields of Mesos's messages in refusals.
+
+use crate::error::FieldError;
+
+/// The field of a `TaskInfo` that each field of a container comes from. The first match applies.
+const ORIGINS: [(&str, &str); 13] = [
+    ("image/privileged", "container.docker.privileged"),
+    ("image/parameters", "container.docker.parameters"),
+    ("image/pullSecret", "container.mesos.image.docker.config"),
+    ("image/name", "container.image"),
+    ("image", "container.image"),
+    ("artifacts", "command.uris"),
+    ("environment", "command.environment"),
+    ("user", "command.user"),
+    ("mounts", "container.volumes"),
+    ("linux", "container.linux_info"),
+    ("healthChecks", "health_check"),
+    ("network", "container.network_infos"),
+    ("volumes", "resources.disk.volume"),
+];
+
+/// Collects the fields that a template cannot express.
+#[derive(Debug, Default)]
+pub(super) struct Fields {
+    /// Starts the path of each field, such as `tasks[1].`.
+    pub(super) prefix: String,
+    pub(super) refused: Vec<FieldError>,
+}
+
+impl Fields {
+    pub(super) fn refuse(&mut self, field: &str, cause: impl Into<String>) {
+        let path = format!("{}{field}", self.prefix);
+        self.refused.push(FieldError { path, message: cause.into() });
+    }
+
+    /// Refuses those of the fields in a message that are set.
+    pub(super) fn unsupported(&mut self, message: &str, fields: &[(&str, bool)]) {
+        for (field, _) in fields.iter().filter(|(_, is_set)| *is_set) {
+            let cause = "a namespace's containers do not support it; remove it";
+            self.refuse(&format!("{message}{field}"), cause);
+        }
+    }
+}
+
+/// Converts the path of a template's field, such as `template/containers(1)/mounts(0)`, to `tasks[1].container.volumes[0]`.
+pub(super) fn locate(path: &str, is_group: bool) -> String {
+    let path = path.strip_prefix("template/").unwrap_or(path);
+    let container = path.strip_prefix("containers(").and_then(|rest| rest.split_once(")/"));
+    let (owner, field) = match container {
+        Some((index, field)) if is_group => (format!("tasks[{index}]."), field),
+        Some((_, field)) => (String::new(), field),
+        None if is_group => ("executor.".to_owned(), path.strip_prefix("pod/").unwrap_or(path)),
+        None => (String::new(), path),
+    };
+    let mut origins = ORIGINS.iter();
+    let origin = origins.find_map(|(own, origin)| Some((*origin, field.strip_prefix(own)?)));
+    let (origin, rest) = origin.unwrap_or(("", field));
+    format!("{owner}{origin}{}", rest.replace('(', "[").replace(')', "]").replace('/', "."))
+}
