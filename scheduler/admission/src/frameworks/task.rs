@@ -145,7 +145,6 @@ fn add_command(given: &CommandInfo, container: &mut Container, fields: &mut Fiel
 fn invocation(given: &CommandInfo, is_docker: bool) -> Command {
     let mut arguments = given.arguments.clone();
     match given.value.clone() {
-        // The agent runs the image's entrypoint also if `shell` is left at its default.
         None => Command::Entrypoint(arguments),
         Some(text) if given.shell() => Command::Shell(text),
         Some(program) => {
