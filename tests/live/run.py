@@ -165,6 +165,7 @@ from scenarios import (
     team_arrays,
     team_batch,
     team_data,
+    team_frameworks,
     tokens,
     tutorials,
     uninterrupted,
@@ -210,6 +211,7 @@ SCENARIOS = {
     "relay": relay.run,
     "team-acls": team_acls.run,
     "team-batch": team_batch.run,
+    "team-frameworks": team_frameworks.run,
     "namespaces": namespaces.run,
     "eviction": eviction.run,
     "protection": protection.run,
@@ -353,7 +355,7 @@ SCENARIOS = {
 # The main paths, the access tests, and the released APIs and data.
 SHORT = ["tasks", "failover", "restore", "drain", "routes", "namespaces", "services-access", "released-api", "stored-workloads"]
 SHORT += ["stored-host", "logs", "services", "service-checks", "volume-archives", "image-push", "ingress", "jobs", "job-runs", "queue"]
-SHORT += ["lending", "team-data"]
+SHORT += ["lending", "team-data", "team-frameworks"]
 SHORT += ["client", "backups", "team-batch", "team-arrays", "compose", "compose-containers", "compose-pipes", "compose-adoption"]
 SHORT += ["rollouts", "stored_data"]
 # These are slow, or need root or software that CI does not install. They run only when named, as in the qualification.

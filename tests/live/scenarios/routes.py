@@ -122,7 +122,7 @@ def unknown_routes(site: Site) -> Iterator[str]:
         if (name := f"{method} {path}") not in SESSION_ROUTES:
             yield from missing(own, {name: re.sub(r"\{\w+\}", ".+", name)})
     yield from set(tables["operator_calls"]) - {*samples.MEMBER_CALLS.split(), *samples.ADMIN_CALLS}
-    yield from set(tables["scheduler_calls"]) - set(samples.SCHEDULER_CALLS.split())
+    yield from set(tables["scheduler_calls"]) - set(samples.SCHEDULER_CALLS)
     of_agent = json.loads(site.root.send("GET", "/routes", port=AGENT_PORT)[1])
     yield from missing(samples.rows(samples.AGENT_ROUTES), own_prefix(of_agent["prefixes"]))
 

@@ -393,8 +393,20 @@ ADMIN_CALLS = {
     "REMOVE_QUOTA": '"role": "zebra"',
     "TEARDOWN": '"framework_id": {"value": "$framework"}',
 }
-SCHEDULER_CALLS = """SUBSCRIBE TEARDOWN ACCEPT DECLINE ACCEPT_INVERSE_OFFERS DECLINE_INVERSE_OFFERS REVIVE KILL SHUTDOWN ACKNOWLEDGE
-ACKNOWLEDGE_OPERATION_STATUS RECONCILE RECONCILE_OPERATIONS MESSAGE REQUEST SUPPRESS UPDATE_FRAMEWORK"""
+ID, UUID = '{"value": "a"}', '"AAAAAAAAQACAAAAAAAAAAA=="'
+INFO = '{"framework_info": {"user": "", "name": "", "role": "other", "id": {"value": "$framework"}}}'
+# The body of each call to the built-in scheduler's framework. The scenario `team-frameworks` sends them to another team's.
+SCHEDULER_CALLS: dict[str, str | None] = {
+    **dict.fromkeys(["TEARDOWN", "REVIVE", "SUPPRESS"]),
+    **dict.fromkeys(["ACCEPT", "DECLINE", "ACCEPT_INVERSE_OFFERS", "DECLINE_INVERSE_OFFERS"], "{}"),
+    **dict.fromkeys(["RECONCILE", "RECONCILE_OPERATIONS", "REQUEST"], "{}"),
+    **dict.fromkeys(["SUBSCRIBE", "UPDATE_FRAMEWORK"], INFO),
+    "KILL": f'{{"task_id": {ID}}}',
+    "SHUTDOWN": f'{{"executor_id": {ID}, "agent_id": {ID}}}',
+    "ACKNOWLEDGE": f'{{"task_id": {ID}, "agent_id": {ID}, "uuid": {UUID}}}',
+    "ACKNOWLEDGE_OPERATION_STATUS": f'{{"operation_id": {ID}, "agent_id": {ID}, "uuid": {UUID}}}',
+    "MESSAGE": f'{{"executor_id": {ID}, "agent_id": {ID}, "data": ""}}',
+}
 
 # An agent serves only masters and the certificate of `admin`.
 AGENT_ROUTES = """
@@ -451,7 +463,7 @@ def master() -> list[list[str]]:
 
     # The UI reads stored Compose files from the typed API itself.
     ui = rows(UI, "/ui/api") + [it for it in rows(TYPED, "/ui/api/workloads") if it[1] == "GET" and "/compose/" not in it[2]]
-    scheduler = '{{"type": "{}", "framework_id": {{"value": "$framework"}}, "subscribe": {{"framework_info": {{"user": "", "name": ""}}}}}}'
+    scheduler = '{{"type": "{}", "framework_id": {{"value": "$framework"}}, "{}": {}}}'
     return [
         *rows(TYPED, "/api/workloads"),
         *rows(MARATHON, "/v2"),
@@ -463,5 +475,5 @@ def master() -> list[list[str]]:
         *rows(OTHERS),
         *(["member", "POST", "/api/v1", call(it, "")] for it in MEMBER_CALLS.split()),
         *(["admin", "POST", "/api/v1", call(*it)] for it in ADMIN_CALLS.items()),
-        *(["admin", "POST", "/api/v1/scheduler", scheduler.format(it)] for it in SCHEDULER_CALLS.split()),
+        *(["admin", "POST", "/api/v1/scheduler", scheduler.format(it, it.lower(), body or "null")] for it, body in SCHEDULER_CALLS.items()),
     ]

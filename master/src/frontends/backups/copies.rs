@@ -158,7 +158,7 @@ pub(super) async fn reinstate(
         let transfers =
             plan_reinstatement(state, context.view, &all, &chosen).map_err(ApiError::Conflict)?;
         for (volume, _) in transfers.iter().flat_map(|it| &it.volumes) {
-            check_change_path(context.permissions, &volume.owner).map_err(ApiError::Forbidden)?;
+            check_change_path(context.permissions, &volume.path()).map_err(ApiError::Forbidden)?;
         }
         Ok::<_, ApiError>(transfers)
     };

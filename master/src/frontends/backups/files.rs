@@ -62,7 +62,7 @@ fn choose(context: Context<'_>, selection: &Selection) -> Result<Saved, ApiError
             snapshot: snapshot.clone(),
             at: *at,
             id: id.clone(),
-            owner: volume.owner.clone(),
+            owner: volume.path(),
         })
     });
     found.ok_or_else(|| {

@@ -143,7 +143,7 @@ async fn cancel_backup(call: &Call<'_>, selection: &Selection) -> Result<(), Api
             if volumes.iter().any(|it| it.is_under(&path)) {
                 let allowed = volumes
                     .iter()
-                    .filter(|it| check_change_path(context.permissions, &it.owner).is_ok());
+                    .filter(|it| check_change_path(context.permissions, &it.path()).is_ok());
                 keys.extend(allowed.map(|it| Arc::<str>::from(&*it.key())));
             }
         }
@@ -258,13 +258,13 @@ async fn cancel(call: &Call<'_>) -> Result<(), ApiError> {
     let number = call.parameter.parse::<u64>().unwrap_or(0);
     let transfer = machines.scheduler.platform.backups.transfers.get(&number);
     let transfer = transfer
-        .filter(|it| it.volumes.iter().all(|(it, _)| may_view_path(&permissions, &it.owner)));
+        .filter(|it| it.volumes.iter().all(|(it, _)| may_view_path(&permissions, &it.path())));
     let transfer =
         transfer.ok_or_else(|| ApiError::Conflict("no such move or restore is running".into()))?;
     transfer
         .volumes
         .iter()
-        .try_for_each(|(it, _)| check_change_path(&permissions, &it.owner))
+        .try_for_each(|(it, _)| check_change_path(&permissions, &it.path()))
         .map_err(ApiError::Forbidden)?;
     call.commit(Command::CancelTransfer { number }.into()).await
 }

@@ -181,7 +181,7 @@ pub(crate) fn describe(master: &Master, context: Context<'_>, path: &str) -> Ove
     let (policy, may_view) =
         (state.policy.as_ref(), |owner: &str| may_view_path(context.permissions, owner));
     let is_shown = |it: &Volume, at: Time| {
-        it.is_under(path) && may_view(&it.owner) && at >= earliest(context, &it.owner)
+        it.is_under(path) && may_view(&it.path()) && at >= earliest(context, &it.path())
     };
     let backups = state.catalog.values().filter_map(|it| {
         let volumes: Vec<_> = it
@@ -220,7 +220,7 @@ pub(crate) fn describe(master: &Master, context: Context<'_>, path: &str) -> Ove
         interval_ms: policy.map_or(0, |it| it.interval_ms),
         retention_ms: policy.map_or(0, |it| it.retention_ms),
         subjects: subjects(master, (context.state, context.view), |it| {
-            it.is_under(path) && may_view(&it.owner)
+            it.is_under(path) && may_view(&it.path())
         }),
         backups: backups.collect(),
         transfers: transfers.map(describe).collect(),

@@ -153,12 +153,7 @@ fn subscribed_framework(
     stream_id: Option<&[u8]>,
     wire_id: &str,
 ) -> Result<Arc<Framework>, CallError> {
-    let framework = state.framework_by_wire_id(wire_id).ok_or(Rejection::FrameworkUnknown)?;
-    match framework.tenant() {
-        Some(own) => tenant::authorize(master, client, own)?,
-        None => client
-            .check_principal(framework.description.principal.as_deref().unwrap_or_default())?,
-    }
+    let framework = tenant::authorize(master, client, state.framework_by_wire_id(wire_id))?;
     let current = framework.session().and_then(|session| master.streams.stream_id(session));
     let current = current.ok_or(Rejection::FrameworkNotSubscribed)?;
     match stream_id {

@@ -1,11 +1,14 @@
 //! Decides which namespace a framework belongs to, and authorizes the calls of such a framework.
 
+use std::sync::Arc;
+
 use platform_state::namespaces::principal_of;
 use protocol::access::Action;
 use protocol::v1::FrameworkInfo;
 use protocol::v1::framework_info::capability::Type as Capability;
 use scheduler_api::permissions::{may_run_frameworks, operated_namespaces};
-use statemachine::framework::{NAMESPACE_PREFIX, Tenant};
+use statemachine::Rejection;
+use statemachine::framework::{Framework, NAMESPACE_PREFIX, Tenant};
 
 use super::{CallError, Client};
 use crate::service::master::Master;
@@ -53,19 +56,36 @@ pub(super) fn choose(
     }
 }
 
-/// Checks that a client may act for a namespace's framework now, whichever member has subscribed it.
-pub(super) fn authorize(
+/// Checks that a client may act for a framework now. In a namespace, it does not matter which member has subscribed it.
+pub(super) fn authorize<'a>(
     master: &Master,
     client: Client<'_>,
-    tenant: &Tenant,
-) -> Result<(), CallError> {
-    if client.pid.is_none()
-        && may_run_frameworks(&master.access.permissions(client.principal), tenant)
-    {
-        return Ok(());
+    framework: Option<&'a Arc<Framework>>,
+) -> Result<&'a Arc<Framework>, CallError> {
+    let rights = || master.access.permissions(client.principal);
+    let denial = match framework.map(|framework| (framework, framework.tenant())) {
+        Some((own, Some(tenant)))
+            if client.pid.is_none() && may_run_frameworks(&rights(), tenant) =>
+        {
+            return Ok(own);
+        }
+        Some((own, None)) => {
+            match client.check_principal(own.description.principal.as_deref().unwrap_or_default()) {
+                Ok(()) => return Ok(own),
+                Err(mismatch) => mismatch,
+            }
+        }
+        Some((_, Some(_))) | None => Rejection::FrameworkUnknown.into(),
+    };
+    // A member does not learn whether another team's framework exists.
+    let rights = rights();
+    if rights.may_any(Action::RegisterFrameworks) || operated_namespaces(&rights).next().is_none() {
+        return Err(denial);
     }
-    // Like the id of no framework.
-    Err(statemachine::Rejection::FrameworkUnknown.into())
+    let name = rights.principal().unwrap_or_default();
+    Err(CallError::Forbidden(format!(
+        "Not authorized as '{name}': its namespaces have no framework with this id"
+    )))
 }
 
 /// Gives a `FrameworkInfo` the principal, user and default role of a namespace.

@@ -279,8 +279,20 @@ impl Volume {
 
     /// Returns whether `path` names its owner, one of its users, or a group above them.
     pub fn is_under(&self, path: &str) -> bool {
-        is_any_under(self.users.iter().chain([&self.owner]), path)
+        is_any_under(self.users.iter().chain([&self.path()]), path)
     }
+
+    /// Returns the path that decides who may access it: its owner, or the namespace of its framework.
+    pub fn path(&self) -> Arc<str> {
+        path_of(&self.owner, Some(&self.resource))
+    }
+}
+
+/// Returns the [path](Volume::path) of a volume with this owner.
+pub fn path_of(owner: &Arc<str>, volume: Option<&Resource>) -> Arc<str> {
+    let tenant =
+        volume.filter(|_| owner.is_empty()).and_then(statemachine::framework::Tenant::of_resource);
+    tenant.map_or_else(|| owner.clone(), |tenant| format!("/{}", tenant.namespace).into())
 }
 
 /// Returns whether `path` is one of some ids, or a group above one.

@@ -47,7 +47,7 @@ fn period(context: Context<'_>, path: &str, selection: &Selection) -> Result<(Ti
     if selection.snapshot.is_some() || path.is_empty() && !is_administrator(context.permissions) {
         let found = catalog.find_map(|backup| {
             let mut visible =
-                backup.volumes().iter().filter(|it| may_view_path(context.permissions, &it.owner));
+                backup.volumes().iter().filter(|it| may_view_path(context.permissions, &it.path()));
             let volume = visible
                 .find(|it| selection.volume.as_ref().is_none_or(|name| it.describe() == *name))?;
             let is_meant =
@@ -56,7 +56,7 @@ fn period(context: Context<'_>, path: &str, selection: &Selection) -> Result<(Ti
         });
         let (at, volume) = found
             .ok_or_else(|| no_backup(selection.volume.as_deref().unwrap_or(path), selection))?;
-        first = earliest(context, &volume.owner);
+        first = earliest(context, &volume.path());
         if selection.snapshot.is_some() {
             (first, last) = (first.max(at), last.min(at));
         }
@@ -117,7 +117,7 @@ pub fn plan(context: Context<'_>, path: &str, selection: &Selection) -> Result<P
         )));
     }
     for (volume, _) in transfers.iter().flat_map(|it| &it.volumes) {
-        check_change_path(context.permissions, &volume.owner).map_err(Error::Forbidden)?;
+        check_change_path(context.permissions, &volume.path()).map_err(Error::Forbidden)?;
     }
     if selection.at_ms.is_none() && selection.snapshot.is_none() && !selection.before_release {
         check_unambiguous(context, &all, &transfers, first)?;

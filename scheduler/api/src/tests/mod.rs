@@ -10,6 +10,7 @@ mod conditions;
 mod data;
 mod differences;
 mod failover;
+mod frameworks;
 mod images;
 mod kept_copies;
 mod launch_message;

@@ -53,7 +53,9 @@ fn may_view_workload(context: Context<'_>, workload: &Workload) -> bool {
 }
 
 fn may_view_volume(context: Context<'_>, volume: &str) -> bool {
-    may_view_path(context.permissions, volume) || context.may_view_all()
+    // The name of a framework's volume starts with its role.
+    let path = volume.split_once(':').map_or(volume, |(role, _)| role);
+    may_view_path(context.permissions, path) || context.may_view_all()
 }
 
 fn may_view_effect(context: Context<'_>, effect: &Effect) -> bool {

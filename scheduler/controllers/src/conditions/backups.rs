@@ -92,7 +92,7 @@ fn failed_drills(state: &State, parts: &[&Part], findings: &mut Findings) {
         let Some(drill) = drills.get(&*volume.key()) else { continue };
         let Some(cause) = &drill.failure else { continue };
         let cause = format!("{} cannot extract its backup: {cause}", drill.host);
-        findings.add(Code::DRILL_FAILED.of(&volume.describe(), &cause).owned_by(&volume.owner));
+        findings.add(Code::DRILL_FAILED.of(&volume.describe(), &cause).owned_by(&volume.path()));
     }
 }
 
@@ -116,7 +116,7 @@ fn overdue(state: &State, view: View<'_>, parts: &[&Part], findings: &mut Findin
             .and_then(|id| view.cluster.agents.get(&id))
             .map(|agent| &agent.description.hostname);
         for volume in part.volumes() {
-            let (key, problem) = (volume.key(), named(&volume.describe()).owned_by(&part.owner));
+            let (key, problem) = (volume.key(), named(&volume.describe()).owned_by(&part.path()));
             check(&key, latest.get(&*key).copied(), Problem { host: host.cloned(), ..problem });
         }
     }

@@ -103,7 +103,7 @@ impl Restore {
     /// Returns its path, or else the innermost group that has all its volumes.
     fn target(&self, transfers: &[Transfer]) -> Target {
         let owners =
-            || transfers.iter().flat_map(|it| &it.volumes).map(|(volume, _)| &*volume.owner);
+            || transfers.iter().flat_map(|it| &it.volumes).map(|(volume, _)| volume.path());
         let is_within = |group: &Path| {
             owners().all(|owner| {
                 owner

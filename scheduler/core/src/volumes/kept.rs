@@ -148,7 +148,7 @@ impl Kept {
     pub fn describe(&self, state: &State, units: &[Unit]) -> (Arc<str>, String) {
         let former = || known(state).find(|it| !it.owner.is_empty() && self.is_of(it)).cloned();
         if let Some(volume) = self.target(state, units).map(|it| it.1).or_else(former) {
-            return (volume.owner.clone(), volume.describe());
+            return (volume.path(), volume.describe());
         }
         let Some(place) = Place::of(&self.volume) else {
             return (Arc::default(), self.volume.to_string());

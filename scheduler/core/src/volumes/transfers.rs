@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use platform_state::backups::{Backup, Phase, Source, Transfer, Volume};
 use statemachine::agent::Agent;
+use statemachine::framework::Tenant;
 use statemachine::resources::Resource;
 use statemachine::task::Task;
 use statemachine::{AgentId, TaskId, Time};
@@ -190,6 +191,8 @@ fn running_task<'a>(
     let is_own = |it: &Resource| {
         it.volume_id().is_some()
             && it.dynamic_reservation().is_some_and(|it| transfer.includes(&it.labels))
+            // Frameworks choose their own labels, so those of another team can be the same.
+            && transfer.volumes.iter().any(|(own, _)| Tenant::of_resource(&own.resource) == Tenant::of_resource(it))
     };
     let agents = cluster.agents.values().filter(|it| it.total.iter().any(is_own));
     let awaited = agents.filter(|it| is_awaited((state, cluster), transfer, it.id));

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use platform_state::backups::{Volume, is_any_under};
+use platform_state::backups::{Volume, is_any_under, path_of};
 use statemachine::AgentId;
 use statemachine::resources::Resource;
 
@@ -106,7 +106,12 @@ impl Part {
 
     /// Returns whether `path` names its owner, one of its users, or a group above them.
     pub fn is_under(&self, path: &str) -> bool {
-        is_any_under(self.users.iter().chain([&self.owner]), path)
+        is_any_under(self.users.iter().chain([&self.path()]), path)
+    }
+
+    /// Returns the [path](Volume::path) of its volumes.
+    pub fn path(&self) -> Arc<str> {
+        path_of(&self.owner, self.resources.first())
     }
 }
 

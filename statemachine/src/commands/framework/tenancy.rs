@@ -82,6 +82,9 @@ mod tests {
     #[test]
     fn a_framework_never_changes_its_namespace() {
         let mut world = World::new();
+        let early = subscription(&mut world, None, Some(tenant(1)));
+        assert!(world.ask(early).is_err(), "below its feature level");
+        world.must(crate::cluster::RaiseFeatureLevel { level: FeatureLevel::LATEST });
         let outside = subscription(&mut world, None, None);
         world.subscribe(outside);
         let inside = subscription(&mut world, None, Some(tenant(1)));
