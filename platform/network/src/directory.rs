@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use crate::feed::Table;
-use crate::model::{HOSTS, Host, MASTERS, PREFIX, SETTINGS, Settings, TRIAL, WORKLOADS, Workload};
+use crate::model::{
+    FRAMEWORK_USERS, HOSTS, Host, MASTERS, PREFIX, SETTINGS, Settings, TRIAL, WORKLOADS, Workload,
+};
 
 /// The hosts and workloads of the network.
 #[derive(Debug, Default)]
@@ -15,6 +17,8 @@ pub struct Directory {
     pub is_on_trial: bool,
     /// The addresses of the masters, and of the agents that have not joined.
     pub masters: Vec<Ipv4Addr>,
+    /// See [`FRAMEWORK_USERS`].
+    pub framework_users: Vec<String>,
     /// By the numbers of their agents.
     pub hosts: BTreeMap<String, Host>,
     /// By the id of a service, `job:NAME`, or `framework:/NAMESPACE/ID`.
@@ -37,6 +41,8 @@ impl Directory {
                 replace(&mut self.hosts, agent, table.get(key));
             } else if key == SETTINGS {
                 self.settings = table.get(key);
+            } else if key == FRAMEWORK_USERS {
+                self.framework_users = table.get(key).unwrap_or_default();
             } else if key == TRIAL {
                 self.is_on_trial = table.get(key).unwrap_or_default();
             } else if key == MASTERS {

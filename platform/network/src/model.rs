@@ -15,6 +15,8 @@ pub const SETTINGS: &str = "network/settings";
 pub const TRIAL: &str = "network/trial";
 /// The key of the addresses of the masters, and of the agents that have not joined.
 pub const MASTERS: &str = "network/masters";
+/// The key of the Unix users whose programs on a host reach only the workloads outside all namespaces.
+pub const FRAMEWORK_USERS: &str = "network/framework-users";
 /// The prefix of each [`Host`], before its agent's number.
 pub const HOSTS: &str = "network/hosts/";
 /// The prefix of each [`Workload`], before the id of a service, `job:NAME`, or `framework:/NAMESPACE/ID`.

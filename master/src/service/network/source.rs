@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use controllers::network::{changed, encryption};
 use network::feed::Table;
-use network::model::{HOSTS, Host, MASTERS, SETTINGS, Settings, TRIAL, WORKLOADS};
+use network::model::{FRAMEWORK_USERS, HOSTS, Host, MASTERS, SETTINGS, Settings, TRIAL, WORKLOADS};
 use scheduler_core::model::{JobName, Path};
 use scheduler_core::{State, ingress};
 
@@ -53,6 +53,16 @@ impl Source for NetworkSource {
             update_hosts(master, states, table);
             replace(table, network::links::PREFIX, super::links::targets(master, machines));
             self.hosts_at = Some(Instant::now());
+        }
+        let namespaces = &states.scheduler.platform.namespaces;
+        let grants =
+            namespaces.frameworks().values().filter(|_| namespaces.names().next().is_some());
+        let users: BTreeSet<&str> =
+            grants.flat_map(|grant| &grant.users).map(|user| &**user).collect();
+        if users.is_empty() {
+            table.remove(FRAMEWORK_USERS);
+        } else {
+            table.set(FRAMEWORK_USERS, &users);
         }
         self.update_workloads(states, table);
         self.state = states.scheduler.clone();

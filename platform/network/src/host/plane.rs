@@ -61,6 +61,8 @@ pub(super) struct Plane {
     pub(super) revision: u64,
     /// The subnets behind broken tunnels.
     pub(super) avoided: BTreeSet<Ipv4Net>,
+    /// The ids of the directory's framework users.
+    framework_users: BTreeSet<u32>,
     lock: Option<[UnixDatagram; 2]>,
     locked_out_at: Option<Instant>,
     kernel: Kernel,
@@ -72,6 +74,12 @@ pub(super) struct Plane {
     diversion: Option<String>,
     route_changes: routing::Changes,
     retried_at: Instant,
+}
+
+/// Looks up a user other than root, whom no rule of this host could restrain.
+fn user_id(name: &str) -> Option<u32> {
+    let account = nix::unistd::User::from_name(name).ok().flatten();
+    account.map(|user| user.uid.as_raw()).or_else(|| name.parse().ok()).filter(|id| *id != 0)
 }
 
 impl Plane {
@@ -95,6 +103,7 @@ impl Plane {
             is_stale: true,
             revision: 0,
             avoided: BTreeSet::new(),
+            framework_users: BTreeSet::new(),
             lock: None,
             locked_out_at: None,
             is_serving_names: false,
@@ -159,6 +168,11 @@ impl Plane {
         let View { agent, table, probes, .. } = self.views.borrow_and_update().clone();
         self.is_stale |= self.directory.update(&table) || agent != self.agent;
         (self.agent, self.probes) = (agent, probes);
+        // An account can be created after its grant.
+        let users: BTreeSet<u32> =
+            self.directory.framework_users.iter().filter_map(|name| user_id(name)).collect();
+        self.is_stale |= users != self.framework_users;
+        self.framework_users = users;
         let before = self.status.clone();
         if std::mem::take(&mut self.is_stale) {
             self.status.error = self.configure(&containers()).err();
@@ -226,6 +240,7 @@ impl Plane {
             containers: &containers,
             ports: &ports,
             avoided: &self.avoided,
+            framework_users: &self.framework_users,
         };
         self.kernel.apply(&desired).map_err(|error| error.to_string())?;
         self.status.subnet = Some(own.subnet);

@@ -46,6 +46,8 @@ pub(super) const DECLARATIONS: &str = "
     set hosts { type ipv4_addr; }
     set peers { type ipv4_addr; }
     set avoided { type ipv4_addr; }
+    set framework_users { type uid; }
+    set unowned { type ipv4_addr; }
     chain verify { type filter hook prerouting priority -301; }
     chain untracked { type filter hook output priority -301; }
     chain prerouting { type nat hook prerouting priority -101; }
@@ -73,6 +75,8 @@ pub struct Desired<'a> {
     pub ports: &'a BTreeSet<HostPort>,
     /// The subnets behind broken tunnels.
     pub avoided: &'a BTreeSet<Ipv4Net>,
+    /// The ids that the directory's framework users have on this host.
+    pub framework_users: &'a BTreeSet<u32>,
 }
 
 impl Desired<'_> {
@@ -121,7 +125,23 @@ impl Desired<'_> {
             self.add_ports(&mut ruleset, workload, &endpoints);
         }
         self.add_policy(&mut ruleset);
+        self.add_framework_users(&mut ruleset);
         ruleset
+    }
+
+    /// Limits the tasks of an administrator's frameworks on the host network to the workloads outside all namespaces.
+    fn add_framework_users(&self, ruleset: &mut Ruleset) {
+        if self.framework_users.is_empty() {
+            return;
+        }
+        for user in self.framework_users {
+            ruleset.add("framework_users", Term::Number(*user), None);
+        }
+        for workload in self.directory.workloads.values().filter(|it| it.namespace.is_none()) {
+            for address in workload.instances.iter().map(|it| it.address).chain(workload.address) {
+                ruleset.add("unowned", Term::Address(address), None);
+            }
+        }
     }
 
     /// Tags the packets to the instances of other hosts, and expects the tags of this host's containers.
@@ -259,7 +279,9 @@ impl Desired<'_> {
                     "ip daddr @served ct state new drop
                     ip daddr {services} ct state new goto refuse
                     ip daddr @disputed ct direction original goto refuse
-                    ip daddr @avoided ct state new goto refuse"
+                    ip daddr @avoided ct state new goto refuse
+                    ip daddr {range} ct state new meta skuid @framework_users ct original ip daddr {range} \
+                    ct original ip daddr != @unowned goto refuse"
                 ),
             ),
         ]

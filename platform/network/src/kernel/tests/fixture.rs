@@ -162,6 +162,7 @@ impl Cluster {
                 containers: &containers,
                 ports: &ports,
                 avoided: &std::collections::BTreeSet::new(),
+                framework_users: &std::collections::BTreeSet::new(),
             };
             namespace.run(|| kernel.needs_repair());
             namespace.run(|| kernel.apply(&desired)).expect("a configured kernel");
