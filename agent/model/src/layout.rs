@@ -54,3 +54,6 @@ pub const FETCHED: &str = "fetch";
 
 /// The image store.
 pub const IMAGES: &str = "images";
+
+/// The directory in the runtime directory with the socket of confined executors.
+pub const CONFINED_SOCKETS: &str = "confined-executors";

@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 /// The environment variable that holds an executor's token.
 pub const VARIABLE: &str = "MESOS_EXECUTOR_AUTHENTICATION_TOKEN";
 
+/// Precedes the container in the claims of a confined executor. They thus name no container that it could nest others in.
+pub const CONFINED_PREFIX: &str = "confined:";
+
 /// Signs and checks tokens.
 #[derive(Debug, Clone)]
 pub struct Tokens(hmac::Key);

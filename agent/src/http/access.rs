@@ -8,7 +8,7 @@ use agent_containers::container::secrets::references;
 use agent_core::state::Task;
 use agent_model::container_id;
 use agent_model::keys::{ExecutorKey, TaskKey};
-use agent_model::tokens::{Claims, Tokens};
+use agent_model::tokens::{CONFINED_PREFIX, Claims, Tokens};
 use http::{HeaderMap, StatusCode};
 use pki::{Peer, Presented};
 use protocol::access::{Action, Rights, authorization, runs_as, user_of};
@@ -38,6 +38,10 @@ pub(crate) struct Access {
     /// The realms that require authentication.
     protected: Vec<Realm>,
 }
+
+/// Marks a request that arrived on the socket of confined executors.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ConfinedSocket;
 
 /// The authentication realms of Mesos.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -104,6 +108,11 @@ impl Access {
         headers: &HeaderMap,
         extensions: &http::Extensions,
     ) -> Result<Caller, Box<Reply>> {
+        if extensions.get::<ConfinedSocket>().is_some() {
+            let claims = self.claims(realm, headers).filter(|_| realm == Realm::Executor);
+            let cause = "This socket serves only /api/v1/executor, with MESOS_EXECUTOR_AUTHENTICATION_TOKEN as a bearer token";
+            return claims.map(Caller::Executor).ok_or_else(|| Box::new(forbidden(cause)));
+        }
         if let Some(stranger) = extensions.get::<Arc<Stranger>>() {
             return match self.claims(realm, headers) {
                 Some(claims) => Ok(Caller::Executor(claims)),
@@ -120,7 +129,9 @@ impl Access {
 
     /// Returns the claims of a request's executor token, if it is valid in the realm.
     fn claims(&self, realm: Realm, headers: &HeaderMap) -> Option<Claims> {
-        self.tokens.as_ref()?.read_claims(bearer_token(realm, headers)?.trim())
+        let claims = self.tokens.as_ref()?.read_claims(bearer_token(realm, headers)?.trim())?;
+        (realm == Realm::Executor || !claims.container.starts_with(CONFINED_PREFIX))
+            .then_some(claims)
     }
 
     async fn operator(&self, realm: Realm, principal: Option<&str>) -> Caller {

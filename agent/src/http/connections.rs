@@ -28,6 +28,7 @@ use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::time::{sleep, timeout};
 use tokio_util::either::Either;
 
+use super::access::ConfinedSocket;
 use super::metered::Meter;
 use super::reply::{self, Reply};
 use super::stranger::{Endpoint, Stranger};
@@ -45,10 +46,10 @@ const UNREAD_LIMIT: Duration = Duration::from_secs(3600);
 /// Pause after `accept` fails, as when file descriptors run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// Serves the TCP port and the executor socket until the agent stops.
+/// Serves the TCP port and the sockets of ordinary and of confined executors until the agent stops.
 pub(crate) async fn serve(
     port: TcpListener,
-    socket: Option<UnixListener>,
+    [socket, confined]: [Option<UnixListener>; 2],
     tls: Option<Tls>,
     api: Arc<Api>,
 ) {
@@ -58,7 +59,11 @@ pub(crate) async fn serve(
     let v0 = v0::Frontend::start(Arc::clone(&api), tls.clone());
     let gate = Gate::new(&api.config.exposure(), api.config.hostname.as_deref());
     loop {
-        match accept(&port, socket.as_ref()).await {
+        let (accepted, is_confined) = tokio::select! {
+            accepted = accept(&port, socket.as_ref()) => (accepted, false),
+            accepted = accept_unix(confined.as_ref()) => (accepted.map(Either::Right), true),
+        };
+        match accepted {
             Ok(stream) => {
                 let (peer, admission) = match &stream {
                     Either::Left(it) => (it.peer_addr().ok().map(|peer| peer.ip()), gate.admit(it)),
@@ -78,7 +83,14 @@ pub(crate) async fn serve(
                         Either::Right(stream) => {
                             let pid = stream.peer_cred().ok().and_then(|it| it.pid());
                             let endpoint = Endpoint::Unix(pid.map(i32::cast_unsigned));
-                            serve_connection(stream, api, slot, (endpoint, admission, None)).await;
+                            serve_connection(
+                                stream,
+                                api,
+                                slot,
+                                (endpoint, admission, None),
+                                is_confined,
+                            )
+                            .await;
                         }
                     }
                 });
@@ -118,7 +130,8 @@ async fn serve_tcp(
             () = slot.evicted() => {}
         }
     } else {
-        serve_connection(stream, api, slot, (Endpoint::Tcp(peer), admission, presented)).await;
+        serve_connection(stream, api, slot, (Endpoint::Tcp(peer), admission, presented), false)
+            .await;
     }
     Ok(())
 }
@@ -140,12 +153,6 @@ async fn accept(
     port: &TcpListener,
     socket: Option<&UnixListener>,
 ) -> io::Result<Either<TcpStream, UnixStream>> {
-    let of_executors = async {
-        match socket {
-            Some(socket) => socket.accept().await,
-            None => pending().await,
-        }
-    };
     tokio::select! {
         accepted = port.accept() => {
             let (stream, _) = accepted?;
@@ -154,7 +161,14 @@ async fn accept(
             let _ = setsockopt(&stream, TcpUserTimeout, &(UNREAD_LIMIT.as_millis() as u32));
             Ok(Either::Left(stream))
         }
-        accepted = of_executors => Ok(Either::Right(accepted?.0)),
+        accepted = accept_unix(socket) => accepted.map(Either::Right),
+    }
+}
+
+async fn accept_unix(socket: Option<&UnixListener>) -> io::Result<UnixStream> {
+    match socket {
+        Some(socket) => Ok(socket.accept().await?.0),
+        None => pending().await,
     }
 }
 
@@ -164,6 +178,7 @@ async fn serve_connection(
     api: Arc<Api>,
     slot: Connection,
     (endpoint, admission, presented): (Endpoint, Admission, Option<Arc<Presented>>),
+    is_confined: bool,
 ) {
     let peer = match endpoint {
         Endpoint::Tcp(peer) => Some(peer.ip()),
@@ -175,6 +190,9 @@ async fn serve_connection(
         keep_last_headers(request.headers_mut());
         if let Some(presented) = &presented {
             request.extensions_mut().insert(Arc::clone(presented));
+        }
+        if is_confined {
+            request.extensions_mut().insert(ConfinedSocket);
         }
         if let Some(stranger) = &stranger {
             request.extensions_mut().insert(Arc::clone(stranger));

@@ -7,7 +7,7 @@ use std::time::Duration;
 use agent_core::decide::{ExecutorCall, ExecutorRequest, ExecutorResponse, Input};
 use agent_model::container_id;
 use agent_model::keys::ExecutorKey;
-use agent_model::tokens::Claims;
+use agent_model::tokens::{CONFINED_PREFIX, Claims};
 use bytes::Bytes;
 use futures::Stream;
 use futures::channel::oneshot;
@@ -130,7 +130,8 @@ fn container_of(api: &Api, key: &ExecutorKey) -> Option<String> {
 fn claims_match(claims: &Claims, key: &ExecutorKey, container_id: Option<&str>) -> bool {
     key.framework_id == claims.framework
         && key.executor_id == claims.executor
-        && container_id.is_none_or(|container_id| container_id == claims.container)
+        && container_id
+            .is_none_or(|own| own == claims.container.trim_start_matches(CONFINED_PREFIX))
 }
 
 fn respond(

@@ -47,6 +47,18 @@ pub(crate) async fn socket(config: &Flags) -> Result<Option<(UnixListener, PathB
     bound.map(Some).map_err(|source| RunError::File { path, source })
 }
 
+/// Binds the socket of confined executors, which needs executor tokens. Without it, the agent rejects only those executors.
+pub(crate) async fn confined_socket(config: &Flags) -> Option<(UnixListener, PathBuf)> {
+    config.secrets.jwt_secret_key.as_ref()?;
+    let path = config.runtime_dir().join(agent_model::layout::CONFINED_SOCKETS).join("agent.sock");
+    let bound = bind_with_retries(async || make_socket(&path, &[])).await;
+    bound
+        .inspect_err(
+            |error| tracing::warn!(%error, "cannot create the socket of confined executors"),
+        )
+        .ok()
+}
+
 /// Binds an address, with retries: a shim that a killed agent had just forked holds the socket until it calls `exec`.
 async fn bind_with_retries<T>(bind: impl AsyncFn() -> io::Result<T>) -> io::Result<T> {
     let tried = Instant::now();

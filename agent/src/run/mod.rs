@@ -85,6 +85,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
     let _held = startup::lock_directories(&config, cgroups.as_deref().ok())?;
     config.images.image_provisioner_backend = Some(startup::backend(&config)?);
     let (socket, socket_path) = listen::socket(&config).await?.unzip();
+    let (confined, confined_socket) = listen::confined_socket(&config).await.unzip();
     let volumes = startup::storage(&config, &state);
     let (feed, saving_feed) = agent_channel::Feed::open(config.work_dir.join(network::feed::FILE));
     let leases = crate::leases::Leases::load(&config.work_dir, config.runtime_dir(), tls.clone());
@@ -119,6 +120,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
             tokens: tokens.clone(),
             speaks_tls: tls.is_some(),
             socket: socket_path,
+            confined_socket,
             ..startup::settings(&config, address, &containerizer)
         },
         log,
@@ -218,7 +220,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
         () = reloads => Ok(()),
         () = return_freed_memory() => Ok(()),
         () = protect_memory(cgroups.as_deref().ok()) => Ok(()),
-        () = http::connections::serve(listener, socket, tls, Arc::new(api)) => Ok(()),
+        () = http::connections::serve(listener, [socket, confined], tls, Arc::new(api)) => Ok(()),
         () = session.run() => Ok(()),
         () = collected => Ok(()),
         () = pruned => Ok(()),

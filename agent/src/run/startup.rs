@@ -131,6 +131,7 @@ pub(super) fn settings(
         ip: address.ip().to_string(),
         address: address.to_string(),
         socket: None,
+        confined_socket: None,
         speaks_tls: false,
         registration_timeout: config.executors.executor_registration_timeout,
         reregistration_timeout: config.executors.executor_reregistration_timeout,

@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod codec;
+pub mod executor;
 pub mod mesos;
 mod message;
 pub mod stored;

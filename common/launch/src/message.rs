@@ -76,6 +76,9 @@ pub struct LaunchMessage {
     /// The names of secrets, by the path at which each is mounted. Only a framework's task has them, and only the masters read them.
     #[serde(skip_serializing_if = "is_default")]
     pub secret_mounts: BTreeMap<String, String>,
+    /// For a custom executor, the framework's id and the name under which the leader resolves its references.
+    #[serde(skip_serializing_if = "is_default")]
+    pub requester: Option<(String, String)>,
     /// The stored secret with the login for the image's registry.
     #[serde(skip_serializing_if = "is_default")]
     pub pull_secret: Option<String>,

@@ -70,7 +70,7 @@ prop_compose! {
             is_preemptible: false, required_paths: Vec::new(), owners: BTreeMap::new(), lease: None, slot: None,
             principal, is_confined, workload, is_job, may_be_slot: is_job && is_array, checks,
             post_start: Vec::new(), pre_stop: Vec::new(), network_of: None, replica: None, revision: None, generations: BTreeMap::new(),
-            default_variables, secret_variables, pull_secret, mounts, secret_mounts: BTreeMap::new(),
+            default_variables, secret_variables, pull_secret, mounts, secret_mounts: BTreeMap::new(), requester: None,
         }
     }
 }

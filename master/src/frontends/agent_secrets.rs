@@ -6,14 +6,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use platform_state::images;
 use platform_state::secrets::{Command, context, normalize};
-use protocol::v1::TaskInfo;
+use protocol::v1::{ContainerInfo, ExecutorInfo, TaskInfo};
 use scheduler_core::model::Spec;
 use scheduler_core::services::prepared_on;
 use scheduler_core::services::secrets::launched_on;
 use scheduler_core::template::{FileMetadata, Mount, MountSource};
 use statemachine::task::Task;
-use statemachine::{AgentId, TaskId, TaskKey, Time};
-use task_launch::{LaunchMessage, Reference};
+use statemachine::{AgentId, FrameworkId, TaskId, TaskKey, Time};
+use task_launch::{LaunchMessage, Reference, executor};
 use task_secrets::rpc::{Entry, Fetch, Fetched, Layout};
 use tonic::{Request, Response, Status};
 
@@ -73,13 +73,10 @@ fn deliver(
     if let Some(framework) = cluster.framework_by_wire_id(&request.framework_id)
         && let Some(tenant) = framework.tenant()
     {
-        let key = TaskKey { framework: framework.id, task: request.task_id.as_str().into() };
-        // Only the agent's own report stands behind a task without an offer.
-        let task =
-            cluster.tasks.get(&key).filter(|task| task.agent == agent && task.offer.is_some());
-        let task = task.filter(|_| state.platform.namespaces.is_current(tenant));
-        let delivered =
-            task.and_then(|task| deliver_to_tenant(master, machines, task, &request.reference));
+        let launched = launched_for_tenant(cluster, (framework.id, agent), &request.task_id);
+        let launched = launched.filter(|_| state.platform.namespaces.is_current(tenant));
+        let delivered = launched
+            .and_then(|own| deliver_to_tenant(master, machines, own, (agent, &request.reference)));
         return delivered.ok_or_else(denied)?;
     }
     let framework = state.framework.and_then(|it| cluster.frameworks.get(&it));
@@ -117,15 +114,36 @@ fn deliver(
     }
 }
 
-/// Looks a reference up in the task that admission has rendered for a namespace's framework.
+/// Returns the container that admission has rendered for a task or a custom executor of a namespace's framework.
+fn launched_for_tenant(
+    cluster: &statemachine::State,
+    (framework, agent): (FrameworkId, AgentId),
+    requester: &str,
+) -> Option<(ContainerInfo, LaunchMessage)> {
+    // Only the agent's own report stands behind a task without an offer.
+    let is_admitted = |task: &Task| task.agent == agent && task.offer.is_some();
+    let Some(id) = requester.strip_prefix(executor::REQUESTER_PREFIX) else {
+        let task = cluster.tasks.get(&TaskKey { framework, task: requester.into() })?;
+        let info = is_admitted(task).then(|| decode_own::<TaskInfo>(&task.payload))?;
+        let message = LaunchMessage::of(&info, None).ok()?;
+        return Some((info.container?, message));
+    };
+    let own = cluster
+        .executors_on(agent)
+        .find(|it| it.key.framework == framework && *it.key.executor == *id)?;
+    cluster.tasks_of(framework).find(|task| task.launched == own.launched && is_admitted(task))?;
+    let info: ExecutorInfo = decode_own(&own.payload);
+    let message = executor::message(&info)?;
+    Some((info.container?, message))
+}
+
+/// Looks a reference up in such a container.
 fn deliver_to_tenant(
     master: &Master,
     machines: &Machines,
-    task: &Task,
-    reference: &str,
+    (container, message): (ContainerInfo, LaunchMessage),
+    (agent, reference): (AgentId, &str),
 ) -> Option<Result<Fetched, Status>> {
-    let info: TaskInfo = decode_own(&task.payload);
-    let message = LaunchMessage::of(&info, None).ok()?;
     let name = match Reference::parse(reference)? {
         Reference::Secret(name) => {
             let mut own = message.secret_variables.values().chain(&message.pull_secret);
@@ -133,12 +151,11 @@ fn deliver_to_tenant(
         }
         Reference::Mount(path) => message.secret_mounts.get(path)?,
         Reference::Image(name) => {
-            let container = info.container?;
             let of_mesos = || Some(container.mesos?.image?.docker?.name);
             let own = container.docker.map(|docker| docker.image).or_else(of_mesos)?;
             let requested = images::Reference::split(name);
             let is_own = images::Reference::of_image(&own)?.repository == requested.repository;
-            return is_own.then(|| image(master, requested, task.agent));
+            return is_own.then(|| image(master, requested, agent));
         }
     };
     let current = machines.scheduler.platform.secrets.secrets.get(name.as_str());

@@ -8,9 +8,10 @@ use scheduler_core::model::{Images, Spec};
 use scheduler_core::template::{Container, MountSource};
 use statemachine::agent::Agent;
 use statemachine::framework::Tenant;
-use task_launch::Form;
+use task_launch::{Form, LaunchMessage};
 
 use crate::container::{self, Shared};
+use crate::environment::Variables;
 use crate::launch::pinned;
 use crate::{environment, task};
 
@@ -36,17 +37,9 @@ pub fn framework_workload(tenant: &Tenant, framework: &str) -> String {
 impl FrameworkLaunch<'_> {
     /// Renders the task that a container of the template was translated from. It keeps only what grants nothing.
     pub fn task(&self, given: v1::TaskInfo, container: &Container) -> v1::TaskInfo {
-        let group_volumes = BTreeMap::new();
-        let shared = self.shared(&group_volumes);
         let v1::TaskInfo { name, task_id, agent_id, resources, .. } = given;
-        let container = pinned(container, self.images);
         let generated = environment::common(&self.agent.description.hostname, &task_id.value);
-        let (rendered, mut message) = task::render(&shared, &container, &name, generated);
-        let secrets = container.mounts.iter().filter_map(|mount| match &mount.source {
-            MountSource::Secret(name) => Some((mount.path.clone(), normalize(name).to_owned())),
-            _ => None,
-        });
-        message.secret_mounts = secrets.collect();
+        let (rendered, message) = self.render(&pinned(container, self.images), generated);
         let mut task = v1::TaskInfo {
             name,
             task_id,
@@ -62,6 +55,34 @@ impl FrameworkLaunch<'_> {
         };
         message.attach(Form::Typed, &mut task, None);
         task
+    }
+
+    /// Renders the custom executor that a container was translated from. Every launch must render it alike, so its image is
+    /// not pinned.
+    pub fn custom_executor(
+        &self,
+        mut given: v1::ExecutorInfo,
+        container: &Container,
+    ) -> v1::ExecutorInfo {
+        let (mut rendered, mut message) = self.render(container, Variables::new());
+        let name =
+            format!("{}{}", task_launch::executor::REQUESTER_PREFIX, given.executor_id.value);
+        message.requester = Some((self.framework.to_owned(), name));
+        message.attach(Form::Typed, &mut rendered, None);
+        task_launch::executor::attach(rendered, &mut given);
+        given
+    }
+
+    fn render(&self, container: &Container, generated: Variables) -> (v1::TaskInfo, LaunchMessage) {
+        let group_volumes = BTreeMap::new();
+        let (rendered, mut message) =
+            task::render(&self.shared(&group_volumes), container, "", generated);
+        let secrets = container.mounts.iter().filter_map(|mount| match &mount.source {
+            MountSource::Secret(name) => Some((mount.path.clone(), normalize(name).to_owned())),
+            _ => None,
+        });
+        message.secret_mounts = secrets.collect();
+        (rendered, message)
     }
 
     /// Renders the default executor of a task group.

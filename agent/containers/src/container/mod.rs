@@ -130,6 +130,13 @@ impl Container {
         }
     }
 
+    /// Returns the framework and the name under which the leader resolves its secrets and pushed images.
+    pub(crate) fn requester(&self) -> Option<(String, String)> {
+        let of_task =
+            self.task.as_ref().map(|task| (task.framework_id.clone(), task.task_id.clone()));
+        of_task.or_else(|| self.message.requester.clone())
+    }
+
     /// Returns whether it is an instance of a service.
     pub(crate) fn is_service(&self) -> bool {
         !self.message.is_job

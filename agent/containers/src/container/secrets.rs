@@ -21,10 +21,9 @@ pub(crate) async fn resolve(
 
 /// Fetches the secrets and files that the masters store.
 async fn fetch_stored(container: &mut Container, store: &Store) -> Result<(), LaunchError> {
-    let Container { task: Some(task), message, command, settings, contents, .. } = container else {
-        return Ok(());
-    };
-    let task = (task.framework_id.as_str(), task.task_id.as_str());
+    let Some(requester) = container.requester() else { return Ok(()) };
+    let Container { message, command, settings, contents, .. } = container;
+    let task = (requester.0.as_str(), requester.1.as_str());
     for (index, volume) in settings.volumes.iter_mut().enumerate() {
         if let (Source::Secret(secret), Some(Mount::Stored)) =
             (&mut volume.source, message.mounts.get(&index))

@@ -66,7 +66,9 @@ pub fn remove_unknown(runtime_dir: &Path, known: &BTreeSet<String>) -> io::Resul
     };
     for entry in entries {
         let entry = entry?;
-        let is_known = entry.file_name().to_str().is_some_and(|name| known.contains(name));
+        let is_known = entry.file_name().to_str().is_some_and(|name| {
+            known.contains(name) || name == agent_model::layout::CONFINED_SOCKETS
+        });
         if is_known || !entry.file_type()?.is_dir() {
             continue;
         }

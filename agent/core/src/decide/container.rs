@@ -98,16 +98,22 @@ impl Transition<'_> {
             environment.extend(self.settings.host_environment.iter().cloned());
         }
         environment.extend(self.settings.environment.iter().cloned());
+        let of_executor =
+            task_launch::executor::message(&executor.info).filter(|_| task_key.is_none());
         if task_key.is_none() {
-            environment.extend(self.token(key, container_id));
-            let socket = self.settings.socket.as_ref();
+            let (prefix, socket) = match of_executor {
+                Some(_) => (tokens::CONFINED_PREFIX, self.settings.confined_socket.as_ref()),
+                None => ("", self.settings.socket.as_ref()),
+            };
+            environment.extend(self.token(key, &format!("{prefix}{container_id}")));
             let socket = socket.map(|path| path.to_string_lossy().into_owned());
             environment.extend(socket.map(|path| (environment::SOCKET.to_owned(), path)));
         }
         let limit =
             task.filter(|_| task_key.is_some()).and_then(|task| task.max_completion_time.as_ref());
         let own = task_key.as_ref().and_then(|task| self.state.tasks.get(task));
-        let mut message = own.map_or_default(|task| task.message(Some(&executor.info)));
+        let mut message =
+            own.map(|task| task.message(Some(&executor.info))).or(of_executor).unwrap_or_default();
         let task_info = own.and_then(|task| task.info.as_ref());
         message.is_typed = task_info.is_some_and(|info| Form::of(info) == Form::Typed);
         Some(ContainerLaunch {

@@ -32,6 +32,7 @@ pub(super) const ALLOWANCE_NOTE: &str =
 /// The message for a resource limit that no isolator would enforce. The status reason is the one that Mesos uses.
 const NO_LIMITS: &str = "Limits of cpus and mem can only be set on agents with the isolators cgroups/cpu and cgroups/mem";
 
+const NO_CONFINED_EXECUTORS: &str = "The agent cannot confine a custom executor; it needs --jwt-secret-key, and the masters' release";
 const NO_DISK_SPACE: &str = "The agent has no disk space to checkpoint the task";
 const STILL_IN_USE: &str =
     "The agent is still stopping containers that the restored masters do not count";
@@ -142,6 +143,12 @@ impl Transition<'_> {
             Ok(messages) => messages,
             Err(problem) => return Some((Reason::TaskInvalid, problem)),
         };
+        if task_launch::executor::has_message(request.executor)
+            && (self.settings.confined_socket.is_none()
+                || task_launch::executor::message(request.executor).is_none())
+        {
+            return Some((Reason::TaskInvalid, NO_CONFINED_EXECUTORS));
+        }
         // A framework without a principal is not authenticated, and could have claimed any.
         let author = messages.first().and_then(|message| message.principal.as_deref());
         let principal = request.framework.principal.as_deref().or(author).map(Into::into);

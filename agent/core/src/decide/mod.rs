@@ -75,6 +75,8 @@ pub struct Settings {
     pub address: String,
     /// The Unix socket for executors, if enabled.
     pub socket: Option<PathBuf>,
+    /// The Unix socket for confined executors, which serves only the executor API, and requires a token.
+    pub confined_socket: Option<PathBuf>,
     /// Whether that port uses TLS.
     pub speaks_tls: bool,
     pub registration_timeout: Duration,

@@ -85,6 +85,10 @@ impl Transition<'_> {
             status.executor_id = Some(key.executor_id.as_str().into());
             status.timestamp = status.timestamp.or(Some(self.clock));
             let executor = self.state.executors.get(key);
+            // The masters route a namespace's traffic to the reported address.
+            if executor.is_some_and(|own| task_launch::executor::has_message(&own.info)) {
+                status.container_status = None;
+            }
             let ours = executor.map(|executor| self.container_status(&executor.container_id));
             status.container_status = merge(status.container_status, ours);
             self.store(&key.framework_id, status);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use controllers::network::changed;
 use network::feed::Table;
 use network::model::{Instance, WORKLOADS, Workload};
-use protocol::v1::{TaskInfo, container_info};
+use protocol::v1::{ExecutorInfo, TaskInfo, container_info};
 use scheduler_render::framework_workload;
 use statemachine::FrameworkId;
 use statemachine::framework::{Framework, Tenant};
@@ -51,11 +51,18 @@ fn describe(states: States<'_>, framework: &Framework, tenant: &Tenant) -> Workl
     states.confine(&mut workload, false);
     for task in states.cluster.tasks_of(framework.id) {
         let Some((address, container)) = states.address_of(task.agent, &task.key) else { continue };
-        let info = decode_own::<TaskInfo>(&task.payload).container;
+        let executor = || {
+            let mut all = states.cluster.executors_on(task.agent);
+            let own = all.find(|it| {
+                it.key.framework == framework.id && Some(&it.key.executor) == task.executor.as_ref()
+            })?;
+            decode_own::<ExecutorInfo>(&own.payload).container
+        };
+        let info = decode_own::<TaskInfo>(&task.payload).container.or_else(executor);
         let is_docker = info.is_some_and(|info| info.r#type() == container_info::Type::Docker);
         let name = generated_host_name(is_docker, container);
         workload.instance_names.insert(name.clone(), address);
-        // The tasks of a group share one address.
+        // The tasks of one executor share one address.
         if workload.host_names.insert(address, name).is_none() {
             workload.instances.push(Instance { address, is_ready: false, index: None });
         }

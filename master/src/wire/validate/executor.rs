@@ -92,6 +92,11 @@ fn check_rest(executor: &ExecutorInfo, context: ValidationContext<'_>) -> Result
         }
         Some(_) => {}
     }
+    if !context.is_builtin && task_launch::executor::has_message(executor) {
+        return Err(
+            "Only the masters can put a launch message into an executor's labels".to_owned()
+        );
+    }
     let grace_period = executor.shutdown_grace_period.as_ref();
     not_negative("Executor", "shutdown_grace_period", grace_period)?;
     executor

@@ -17,6 +17,7 @@ pub(super) fn settings(number: u8, generation: Generation, subnet: u8) -> Settin
         ip: format!("127.0.{subnet}.{number}"),
         address: format!("127.0.{subnet}.{number}:5051"),
         socket: None,
+        confined_socket: None,
         speaks_tls: false,
         registration_timeout: Duration::from_secs(60),
         reregistration_timeout: Duration::from_secs(2),

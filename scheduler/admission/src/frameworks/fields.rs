@@ -19,6 +19,15 @@ const ORIGINS: [(&str, &str); 13] = [
     ("volumes", "resources.disk.volume"),
 ];
 
+/// What a template was translated from.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Kind {
+    Task,
+    /// A task's custom executor.
+    Executor,
+    Group,
+}
+
 /// Collects the fields that a template cannot express.
 #[derive(Debug, Default)]
 pub(super) struct Fields {
@@ -43,14 +52,15 @@ impl Fields {
 }
 
 /// Converts the path of a template's field, such as `template/containers(1)/mounts(0)`, to `tasks[1].container.volumes[0]`.
-pub(super) fn locate(path: &str, is_group: bool) -> String {
+pub(super) fn locate(path: &str, kind: Kind) -> String {
     let path = path.strip_prefix("template/").unwrap_or(path);
     let container = path.strip_prefix("containers(").and_then(|rest| rest.split_once(")/"));
-    let (owner, field) = match container {
-        Some((index, field)) if is_group => (format!("tasks[{index}]."), field),
-        Some((_, field)) => (String::new(), field),
-        None if is_group => ("executor.".to_owned(), path.strip_prefix("pod/").unwrap_or(path)),
-        None => (String::new(), path),
+    let field =
+        container.map_or_else(|| path.strip_prefix("pod/").unwrap_or(path), |(_, field)| field);
+    let owner = match (kind, container) {
+        (Kind::Task, _) => String::new(),
+        (Kind::Group, Some((index, _))) => format!("tasks[{index}]."),
+        (Kind::Group | Kind::Executor, _) => "executor.".to_owned(),
     };
     let mut origins = ORIGINS.iter();
     let origin = origins.find_map(|(own, origin)| Some((*origin, field.strip_prefix(own)?)));

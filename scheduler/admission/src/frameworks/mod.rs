@@ -20,7 +20,7 @@ use scheduler_render::FrameworkLaunch;
 use statemachine::agent::Agent;
 use statemachine::framework::{Framework, Tenant};
 
-use self::fields::{Fields, locate};
+use self::fields::{Fields, Kind, locate};
 pub use self::resources::{check_conversion, claim};
 use crate::context::Context;
 use crate::error::{Error, FieldError};
@@ -46,16 +46,27 @@ pub struct Admission<'a> {
 
 impl Admission<'_> {
     /// Returns the confined form of a valid task, or the refused fields with their causes and remedies.
-    pub fn task(&self, task: v1::TaskInfo) -> Result<v1::TaskInfo, String> {
-        let translate = |fields: &mut Fields| task::template(self.context, &task, fields);
-        let (spec, images, agent) = self.admit(translate, false)?;
-        Ok(self.launch(&spec, &images, agent).task(task, &spec.template.containers[0]))
+    pub fn task(&self, mut task: v1::TaskInfo) -> Result<v1::TaskInfo, String> {
+        let Some(executor) = task.executor.take() else {
+            let translate = |fields: &mut Fields| task::template(self.context, &task, fields);
+            let (spec, images, agent) = self.admit(translate, Kind::Task)?;
+            return Ok(self.launch(&spec, &images, agent).task(task, &spec.template.containers[0]));
+        };
+        let translate =
+            |fields: &mut Fields| task::of_executor(self.context, &executor, &task, fields);
+        let (spec, images, agent) = self.admit(translate, Kind::Executor)?;
+        let launch = self.launch(&spec, &images, agent);
+        // The agent only passes the task on to its executor.
+        Ok(v1::TaskInfo {
+            executor: Some(launch.custom_executor(executor, &spec.template.containers[0])),
+            ..task
+        })
     }
 
     /// Like [`Self::task`], for a task group, which becomes a pod.
     pub fn group(&self, group: LaunchGroup) -> Result<LaunchGroup, String> {
         let translate = |fields: &mut Fields| task::pod(self.context, &group, fields);
-        let (spec, images, agent) = self.admit(translate, true)?;
+        let (spec, images, agent) = self.admit(translate, Kind::Group)?;
         let launch = self.launch(&spec, &images, agent);
         let tasks = group.task_group.tasks.into_iter().zip(&spec.template.containers);
         let tasks = tasks.map(|(task, container)| launch.task(task, container)).collect();
@@ -82,7 +93,7 @@ impl Admission<'_> {
     fn admit(
         &self,
         translate: impl FnOnce(&mut Fields) -> Template,
-        is_group: bool,
+        kind: Kind,
     ) -> Result<(Spec, Images, &Agent), String> {
         let agent = self.agent.ok_or("The offer is no longer valid")?;
         let namespace = &self.tenant.namespace;
@@ -95,7 +106,7 @@ impl Admission<'_> {
         let permissions = Rights::new(Some(NOTHING.clone()), Some(principal_of(namespace).into()))
             .with_namespaces([(namespace.clone(), true)]);
         let context = Context { permissions: &permissions, ..self.context };
-        let source = Source { document: Vec::new(), locate: &|path| locate(path, is_group) };
+        let source = Source { document: Vec::new(), locate: &|path| locate(path, kind) };
         let read = Reader::new(context, &HeldPorts::default()).task(namespace, template, source);
         let checked = read.and_then(|spec| {
             access::check_root(context, &spec)?;

@@ -13,13 +13,55 @@ use crate::context::Context;
 
 pub(super) fn template(context: Context<'_>, task: &TaskInfo, fields: &mut Fields) -> Template {
     let mut template = Template::default();
-    if task.executor.is_some() {
-        let cause = "a namespace's container cannot reach the agent, as a custom executor must; use `command`, or a task group";
-        fields.refuse("executor", cause);
-    }
     let container = translate(task, &mut template, fields);
     template.containers.push(container);
     template.network = container::network(context, task.container.as_ref(), fields);
+    template
+}
+
+/// Translates a custom executor, in whose container the task runs.
+#[expect(deprecated, reason = "every field needs a decision")]
+pub(super) fn of_executor(
+    context: Context<'_>,
+    executor: &ExecutorInfo,
+    task: &TaskInfo,
+    fields: &mut Fields,
+) -> Template {
+    let ExecutorInfo {
+        executor_id,
+        command,
+        container: info,
+        resources: given,
+        // These only describe it, or reach only its own process.
+        r#type: _,
+        framework_id: _,
+        name: _,
+        source: _,
+        data: _,
+        discovery: _,
+        shutdown_grace_period: _,
+        labels: _,
+    } = executor;
+    let mut template = Template::default();
+    if task.container.is_some() || task.command.is_some() {
+        fields.refuse("container", "the task runs in the container of its executor; set only that");
+    }
+    translate(
+        &TaskInfo { command: None, container: None, data: None, ..task.clone() },
+        &mut template,
+        fields,
+    );
+    fields.prefix = "executor.".into();
+    check_id("executor_id", &executor_id.value, fields);
+    let process = TaskInfo {
+        command: command.clone(),
+        container: info.clone(),
+        resources: given.clone(),
+        ..TaskInfo::default()
+    };
+    let container = translate(&process, &mut template, fields);
+    template.containers.push(container);
+    template.network = container::network(context, info.as_ref(), fields);
     template
 }
 
@@ -44,7 +86,7 @@ pub(super) fn pod(context: Context<'_>, group: &LaunchGroup, fields: &mut Fields
     fields.prefix = "executor.".into();
     check_id("executor_id", &executor_id.value, fields);
     if command.is_some() {
-        fields.refuse("command", "a task group requires the executor of type DEFAULT; remove it");
+        fields.refuse("command", "a custom executor cannot launch the nested containers of a group; use the type DEFAULT");
     }
     let unknown =
         [("data", data.is_some()), ("shutdown_grace_period", shutdown_grace_period.is_some())];
@@ -94,7 +136,7 @@ fn translate(task: &TaskInfo, template: &mut Template, fields: &mut Fields) -> C
         max_completion_time: _,
     } = task;
     check_id("task_id", &task_id.value, fields);
-    if data.as_ref().is_some_and(|data| !data.is_empty()) && task.executor.is_none() {
+    if data.as_ref().is_some_and(|data| !data.is_empty()) {
         fields.refuse("data", "only a custom executor reads it; use a variable of the command");
     }
     let limit = |name: &str| {

@@ -8,6 +8,7 @@ use protocol::json::{from_slice, to_vec};
 use protocol::v1::offer::Operation;
 use protocol::v1::offer::operation::LaunchGroup;
 use protocol::v1::{ContainerInfo, TaskInfo};
+use scheduler_admission::json::Fields;
 use scheduler_core::services::Command;
 use serde_json::{Value, json};
 use statemachine::framework::Tenant;
@@ -312,6 +313,25 @@ proptest! {
     }
 
     #[test]
+    fn a_custom_executor_is_admitted_and_rendered_like_a_service((mut task, container) in any::<bool>().prop_flat_map(tasks)) {
+        // These belong to the task, whose executor alone acts on them.
+        prop_assume!(["executor", "data", "limits"].iter().all(|field| task[field].is_null()));
+        let (mut client, framework) = shop();
+        let (command, own) = (task.extract("command"), task.extract("container"));
+        task["executor"] = json!({"executor_id": {"value": "e"}, "command": command, "container": own, "resources": task["resources"]});
+        let admitted = admission(&client, framework).task(task_info(&task)).map(|task| {
+            let executor = task.executor.expect("an executor");
+            let message = task_launch::executor::message(&executor).expect("a message");
+            let mut process = TaskInfo { command: executor.command, ..TaskInfo::default() };
+            message.attach(task_launch::Form::Typed, &mut process, None);
+            reach(&TaskInfo { container: executor.container, ..process })
+        });
+        let expected = service(&mut client, &json!({"containers": [container], "network": {"cluster": {}}}));
+        let expected = expected.map(|operation| reach(&operation.launch.expect("a LAUNCH").task_infos[0]));
+        prop_assert_eq!(admitted.as_ref().ok(), expected.as_ref(), "{:?}", admitted);
+    }
+
+    #[test]
     fn a_task_group_is_admitted_and_rendered_like_a_pod(
         (task, mut container) in tasks(false),
         (part, is_plain) in select(vec![
@@ -324,6 +344,8 @@ proptest! {
             (json!({"type": "CUSTOM", "command": {"value": "a"}}), false),
         ]),
     ) {
+        // The validation of Mesos has rejected a task whose executor is not that of its group.
+        prop_assume!(task["executor"].is_null());
         let (mut client, framework) = shop();
         let own = [scalar("cpus", 0.1), scalar("mem", 32.0), scalar("disk", 1.0)];
         let mut executor = json!({"type": "DEFAULT", "executor_id": {"value": "e"}, "resources": own});

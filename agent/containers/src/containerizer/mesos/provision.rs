@@ -104,14 +104,13 @@ None => "images require the isolator filesystem/linux or --containerizers=docker
             return Err(LaunchError::Isolate { isolator: "mesos", source });
         }
         let failed = |source| LaunchError::Image { name: request.name.to_owned(), source };
-        let Some(task) = container.task.as_ref().filter(|_| is_pushed(request.name)) else {
+        let Some((framework_id, task_id)) =
+            container.requester().filter(|_| is_pushed(request.name))
+        else {
             return self.images.get(request, &container.id).await.map_err(failed);
         };
-        let requester = Requester {
-            leader: &self.store,
-            framework_id: &task.framework_id,
-            task_id: &task.task_id,
-        };
+        let requester =
+            Requester { leader: &self.store, framework_id: &framework_id, task_id: &task_id };
         Box::pin(self.images.get_pushed(request, requester, &container.id)).await.map_err(failed)
     }
 

@@ -200,6 +200,7 @@ pub(super) fn settings() -> Settings {
         ip: "127.0.0.1".to_owned(),
         address: "127.0.0.1:5051".to_owned(),
         socket: None,
+        confined_socket: None,
         speaks_tls: false,
         registration_timeout: second,
         reregistration_timeout: second,
