@@ -2,11 +2,14 @@
 
 import json
 import random
+from pathlib import Path
 
 from daemons import wait
 from tenants import samples
 from tenants.framework import PATH, Framework, Message, scalar, task
 from tenants.site import Caller, Site, site_of, template
+
+from scenarios.team_batch import save_python_image
 
 SERVE = "hostname >/tmp/index.html; exec httpd -f -p 80 -h /tmp"
 PASSWORD = {"type": "REFERENCE", "reference": {"name": "zebra/password"}}
@@ -30,7 +33,8 @@ def foreign_calls(site: Site, zebra: Framework, blog: Framework) -> None:
     """Sends every call with the right ids as another team, and with another team's ids as one's own framework."""
     for kind, body in samples.SCHEDULER_CALLS.items():
         for caller in (site.bob, site.vic) if kind != "SUBSCRIBE" else ():
-            assert zebra.send(kind, body and json.loads(body.replace("$framework", zebra.id["value"])), caller)[0] == 403, (kind, caller.name)
+            message = json.loads(body.replace("$framework", zebra.id["value"])) if body else None
+            assert zebra.send(kind, message, caller)[0] == 403, (kind, caller.name)
     call = {"type": "SUBSCRIBE", "framework_id": zebra.id, "subscribe": {"framework_info": {"name": "a", "user": "", "id": zebra.id}}}
     assert "has been removed" in site.bob.send("POST", PATH, call)[1]
     assert blog.send("KILL", {"task_id": {"value": "server"}})[0] == 202
@@ -69,6 +73,20 @@ def group(zebra: Framework) -> None:
     executor = {"type": "DEFAULT", "executor_id": {"value": "pod"}, "framework_id": zebra.id, "resources": resources}
     zebra.accept({"type": "LAUNCH_GROUP", "launch_group": {"executor": executor, "task_group": {"tasks": tasks}}})
     zebra.reach("second", "TASK_FINISHED")
+
+
+def executor(site: Site, zebra: Framework) -> None:
+    """Runs an executor on the host's Python, which reports what its socket answers to an operator call."""
+    save_python_image(site.hosts.registry, Path("/usr/bin"))
+    command = {"shell": False, "value": "python3", "arguments": ["-c", (Path(__file__).parents[1] / "tenants/executor.py").read_text()]}
+    command["environment"] = {"variables": [{"name": "WORD", "type": "SECRET", "secret": PASSWORD}]}
+    own = task("custom", "", "python")
+    info = {"executor_id": {"value": "own"}, "command": command, "container": own["container"], "resources": own["resources"]}
+    for name in ("custom", "again"):
+        zebra.launch({"name": name, "task_id": {"value": name}, "resources": own["resources"], "executor": info})
+        status = zebra.reach(name, "TASK_FINISHED")
+        assert status["message"] == "sesame 403 403", status
+        assert zebra.address_in(status).startswith("10."), status
 
 
 def with_volume(name: str, command: str, volume: Message) -> Message:
@@ -120,6 +138,7 @@ def run(mesolith: str, rng: random.Random) -> None:
         containers(site, zebra, blog, services)
         foreign_calls(site, zebra, blog)
         group(zebra)
+        executor(site, zebra)
         volume(site, zebra)
         host_user(site, services)
         site.admin.run("namespace", "grant", "zebra", "viewer", "ann")

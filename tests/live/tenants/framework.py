@@ -21,7 +21,8 @@ def scalar(name: str, value: float, **fields: Any) -> Message:
 def task(name: str, command: str, image: str = "plain", **fields: Any) -> Message:
     """Returns a `TaskInfo` without its agent."""
     info = {"name": name, "task_id": {"value": name}, "command": {"value": command}, "kill_policy": {"grace_period": {"nanoseconds": 0}}}
-    return info | {"resources": [scalar("cpus", 0.1), scalar("mem", 32)], "container": {"type": "DOCKER", "docker": {"image": image}}} | fields
+    container = {"type": "DOCKER", "docker": {"image": image}}
+    return info | {"resources": [scalar("cpus", 0.1), scalar("mem", 32)], "container": container} | fields
 
 
 class Framework:
@@ -62,7 +63,8 @@ class Framework:
         """Sends a call with this framework's id and stream id, on a connection of its own."""
         caller = caller or self.caller
         call = {"type": kind, "framework_id": self.id} | ({} if body is None else {kind.lower(): body})
-        with Caller(caller.site, caller.name, caller.token).open("POST", PATH, call, **{"Mesos-Stream-Id": self.stream_id}) as response:  # type: ignore[arg-type]
+        headers: Message = {"Mesos-Stream-Id": self.stream_id}
+        with Caller(caller.site, caller.name, caller.token).open("POST", PATH, call, **headers) as response:
             return response.status, response.read().decode()
 
     def offer(self) -> Message:
@@ -93,4 +95,8 @@ class Framework:
         return found
 
     def address(self, name: str) -> str:
-        return str(self.reach(name, "TASK_RUNNING")["container_status"]["network_infos"][0]["ip_addresses"][0]["ip_address"])
+        return self.address_in(self.reach(name, "TASK_RUNNING"))
+
+    @staticmethod
+    def address_in(status: Message) -> str:
+        return str(status["container_status"]["network_infos"][0]["ip_addresses"][0]["ip_address"])
