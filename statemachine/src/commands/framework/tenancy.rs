@@ -1,5 +1,7 @@
 //! Keeps each framework in the namespace that it first subscribed in.
 
+use std::sync::Arc;
+
 use super::subscribe::Subscribe;
 use crate::model::framework::Description;
 use crate::model::state::State;
@@ -24,8 +26,12 @@ pub(super) fn check_subscription(state: &State, subscribe: &Subscribe) -> Result
             "A framework in a namespace requires feature level {level}; finish the upgrade of the masters"
         )));
     }
-    // After a restore, an unknown id can be that of another team's tasks. The response does not reveal whether it is in use.
-    if subscribe.wire_id.is_some() && known.and_then(|it| it.tenant()) != Some(tenant) {
+    // After a restore, an id of the cluster's own form can be that of another team's tasks.
+    let is_taken =
+        |id: &Arc<str>| id.starts_with(&*state.cluster.id) || state.framework_ids.contains_key(id);
+    if subscribe.wire_id.as_ref().is_some_and(is_taken)
+        && known.and_then(|it| it.tenant()) != Some(tenant)
+    {
         return Err(Rejection::FrameworkRemoved);
     }
     check_role(&subscribe.description)
@@ -61,8 +67,6 @@ fn invalid(cause: String) -> Rejection {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
     use crate::framework::{Tenant, Update};
     use crate::resources::{Reservation, ReservationKind, Resource, Resources};
@@ -93,7 +97,7 @@ mod tests {
             ("c-0000", Some(tenant(1))),
             ("c-0001", None),
             ("c-0001", Some(tenant(2))),
-            ("unknown", Some(tenant(1))),
+            ("c-0009", Some(tenant(1))),
         ] {
             let subscribe = subscription(&mut world, Some(id), claimed.clone());
             assert!(world.ask(subscribe).is_err(), "{id} as {claimed:?}");
