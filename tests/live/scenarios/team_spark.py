@@ -41,7 +41,7 @@ def run(mesolith: str, rng: random.Random) -> None:
     with site_of(mesolith, 1) as site:
         application(site)
         site.admin.run("role", "set", "zebra", "--limit", "cpus:4")
-        site.ann.run("image", "push", archive, "zebra/spark:3.5", timeout=600)
+        site.ann.run("image", "push", archive, "zebra/spark:3.5")
         settings: dict[str, object] = {"mesos.principal": "ann", "mesos.secret": site.ann.token, "mesos.network.name": "mesolith-cluster"}
         settings |= {"mesos.executor.docker.image": "mesolith.internal/zebra/spark:3.5", "mesos.executor.home": "/opt/spark"}
         settings |= {"executorEnv.JAVA_HOME": IMAGE.java_home, "cores.max": 2, "executor.cores": 1, "executor.memory": "512m"}

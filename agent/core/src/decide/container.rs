@@ -101,13 +101,7 @@ impl Transition<'_> {
         let of_executor =
             task_launch::executor::message(&executor.info).filter(|_| task_key.is_none());
         if task_key.is_none() {
-            let (prefix, socket) = match of_executor {
-                Some(_) => (tokens::CONFINED_PREFIX, self.settings.confined_socket.as_ref()),
-                None => ("", self.settings.socket.as_ref()),
-            };
-            environment.extend(self.token(key, &format!("{prefix}{container_id}")));
-            let socket = socket.map(|path| path.to_string_lossy().into_owned());
-            environment.extend(socket.map(|path| (environment::SOCKET.to_owned(), path)));
+            environment.extend(self.executor_access(key, container_id, of_executor.is_some()));
         }
         let limit =
             task.filter(|_| task_key.is_some()).and_then(|task| task.max_completion_time.as_ref());
@@ -145,6 +139,24 @@ impl Transition<'_> {
             self.state.tasks.get(&key).filter(|it| !it.is_terminal())?.executor_id.clone()?;
         let executor = ExecutorKey { framework_id: key.framework_id, executor_id };
         self.state.executors.get(&executor)?.container_of(task_id).map(str::to_owned)
+    }
+
+    /// Returns the environment variables with which a custom executor reaches the agent.
+    fn executor_access(
+        &self,
+        key: &ExecutorKey,
+        container_id: &str,
+        is_confined: bool,
+    ) -> impl Iterator<Item = (String, String)> {
+        let (prefix, socket) = if is_confined {
+            (tokens::CONFINED_PREFIX, &self.settings.confined_socket)
+        } else {
+            ("", &self.settings.socket)
+        };
+        let socket = socket
+            .as_ref()
+            .map(|path| (environment::SOCKET.to_owned(), path.to_string_lossy().into_owned()));
+        self.token(key, &format!("{prefix}{container_id}")).into_iter().chain(socket)
     }
 
     /// Returns the environment variable with the executor's authentication token.

@@ -103,7 +103,7 @@ pub(crate) fn validate(
         match &chosen {
             // As for the built-in scheduler, that is the user of the tasks that name none.
             Some(tenant) if master.config.settings().root_submissions => {
-                tenant::complete(info, tenant, "root")
+                tenant::complete(info, tenant, "root");
             }
             Some(tenant) => tenant::complete(info, tenant, "nobody"),
             None => client.apply_principal(info)?,
