@@ -1,6 +1,5 @@
 //! The names of namespaces and members, and the part of an object's name that selects its namespace.
 
-use statemachine::framework::NAMESPACE_PREFIX;
 use std::borrow::Cow;
 
 pub use task_usage::prefix_of_task;
@@ -12,6 +11,7 @@ pub const FIRST_ADMINISTRATOR: &str = "admin";
 /// The start of a member that is a single sign-on group.
 pub const GROUP_PREFIX: &str = "group:";
 const NODE_PREFIX: &str = "node:";
+const NAMESPACE_PREFIX: &str = "namespace:";
 /// Leaves at least 22 bytes of a DNS label for the rest of a service's id.
 const NAME_BYTES_MAX: usize = 40;
 const MEMBER_BYTES_MAX: usize = 256;
