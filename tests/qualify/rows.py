@@ -90,7 +90,7 @@ def rows(seed: int) -> list[Row]:
         live("releases", "compose-releases", "compose-releases-long", "project-routes"),
         live("scaling", "autoscaling", "what-if"),
         live("placement", "placement"),
-        live("moves", "moves", "retirement"),
+        live("moves", "moves", "retirement", "team-scheduler"),
         live("members", "members", "member-stops"),
         live("stores", "kafka", "cassandra", "cassandra-scaling", "opensearch"),
         live("protection", "protection-long", "eviction-long", "idle-containers", "colocation-latency", "colocation-experiment"),

@@ -196,6 +196,10 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
     ));
     let shutdown = Box::pin(host_shutdown::prepare(&leases, inputs.clone()));
     let unregister_signal = unregister_on(unregister_signal, inputs.clone());
+    let renewals = Box::pin(agent_containers::storage::identity::renew(
+        secret_store.clone(),
+        config.runtime_dir(),
+    ));
     let masters = (config.master.0.clone(), security.connect_options());
     let session = Session::new(
         inputs,
@@ -224,6 +228,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
         () = session.run() => Ok(()),
         () = collected => Ok(()),
         () = pruned => Ok(()),
+        () = renewals => Ok(()),
         () = saved => Ok(()),
         () = proxied => Ok(()),
         () = copied => Ok(()),

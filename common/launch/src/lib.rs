@@ -7,6 +7,7 @@
 
 mod codec;
 pub mod executor;
+pub mod identity;
 pub mod mesos;
 mod message;
 pub mod stored;

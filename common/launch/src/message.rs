@@ -99,6 +99,10 @@ pub struct LaunchMessage {
     /// [`SETS_OWNERS`](task_preparation::SETS_OWNERS) reads them.
     #[serde(skip_serializing_if = "is_default")]
     pub owners: BTreeMap<usize, Owner>,
+    /// The index of the volume with the files of its [identity](crate::identity), which the agent renews. The Mesos form
+    /// lacks it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub identity: Option<usize>,
 }
 
 /// The ids that a mounted file has instead of those of the container's user.

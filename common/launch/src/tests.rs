@@ -67,7 +67,7 @@ prop_compose! {
         let checks = plan.filter(|_| !is_job).map(|text| serde_json::from_str::<Plan>(&text).expect("a plan"));
         LaunchMessage {
             is_typed: false, prints_digest: false, value: None, starts_in_sandbox: false, is_gated: false, login_owner: None,
-            is_preemptible: false, required_paths: Vec::new(), owners: BTreeMap::new(), lease: None, slot: None,
+            is_preemptible: false, required_paths: Vec::new(), owners: BTreeMap::new(), lease: None, slot: None, identity: None,
             principal, is_confined, workload, is_job, may_be_slot: is_job && is_array, checks,
             post_start: Vec::new(), pre_stop: Vec::new(), network_of: None, replica: None, revision: None, generations: BTreeMap::new(),
             default_variables, secret_variables, pull_secret, mounts, secret_mounts: BTreeMap::new(), requester: None,

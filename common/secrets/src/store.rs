@@ -91,6 +91,11 @@ impl Store {
         self.0.session.borrow().as_ref().map(|(_, token)| token.clone()).filter(|it| !it.is_empty())
     }
 
+    /// Returns a receiver that is notified of each new session.
+    pub fn sessions(&self) -> watch::Receiver<Option<(Channel, String)>> {
+        self.0.session.subscribe()
+    }
+
     /// Fetches what a task's reference stands for. The ids must be the agent's own record of the container.
     pub async fn fetch(
         &self,

@@ -4,7 +4,9 @@ use std::fmt::Debug;
 use std::ops::Deref;
 use std::sync::{Arc, Weak};
 
-use statemachine::Time;
+use identity::token::TokenError;
+use platform_state::Sealed;
+use statemachine::{Principal, Time};
 
 use super::Access;
 
@@ -16,6 +18,8 @@ pub(crate) trait Committed: Debug + Send + Sync {
     fn time(&self) -> Time;
     /// Returns the time of the restore that awaits its confirmation, if any.
     fn access_suspended_at(&self) -> Option<Time>;
+    /// Returns the principal and the expiry of a task's token, while that task has an identity.
+    fn task_token(&self, sealed: &Sealed) -> Result<(Principal, Time), TokenError>;
 }
 
 /// The platform's committed state at one index.
@@ -45,6 +49,14 @@ impl Access {
     /// Returns the time of an unconfirmed restore. No grant in the state counts then, nor a token from before that time.
     pub(crate) fn suspended_at(&self) -> Option<Time> {
         self.committed.get()?.upgrade()?.access_suspended_at()
+    }
+
+    /// Opens the token of a task, once the journal is open.
+    pub(super) fn task_token(
+        &self,
+        sealed: &Sealed,
+    ) -> Option<Result<(Principal, Time), TokenError>> {
+        Some(self.committed.get()?.upgrade()?.task_token(sealed))
     }
 
     /// Returns the cluster's time, once the journal is open.

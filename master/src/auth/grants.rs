@@ -5,7 +5,8 @@ use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use platform_state::namespaces::{FIRST_ADMINISTRATOR, Level, is_node};
 use platform_state::people::{is_metrics_reader, is_sso};
 use protocol::access::{Acls, Action, Rights};
-use statemachine::Principal;
+use scheduler_core::services::identity::namespace_of;
+use statemachine::{Principal, Time};
 
 use super::{Access, Permissions};
 
@@ -29,6 +30,8 @@ enum Standing {
     Administrator,
     Node,
     MetricsReader,
+    /// It is a task with an identity of the namespace that was created at this time.
+    Identity(Arc<str>, Time),
     /// It has only these ACLs.
     Framework(Arc<Acls>),
     /// It has only what an entry of the ACLs or one of these memberships grants.
@@ -62,6 +65,9 @@ impl Access {
             Standing::Administrator => with(None),
             Standing::Node => with(Some(NOTHING.clone())),
             Standing::MetricsReader => with(Some(METRICS.clone())),
+            Standing::Identity(namespace, created_at) => with(Some(NOTHING.clone()))
+                .with_creation_times([(namespace.clone(), created_at.0)])
+                .with_identity_of(namespace),
             Standing::Framework(acls) => with(Some(acls)),
             Standing::Limited(namespaces) => {
                 let acls = match self.acls(principal) {
@@ -101,6 +107,11 @@ impl Access {
             }
             (Some(name), Some(platform)) => {
                 let (namespaces, groups) = (&platform.namespaces, platform.people.groups_of(name));
+                if let Some(namespace) = namespace_of(name).filter(|_| is_managed)
+                    && let Some(created_at) = namespaces.created_at(namespace)
+                {
+                    return Standing::Identity(namespace.into(), created_at);
+                }
                 // Administrators have an entry among the memberships too.
                 if self.suspended_at().is_some()
                     && namespaces.memberships_of(name, groups).is_some()

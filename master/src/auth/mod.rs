@@ -6,6 +6,7 @@ mod grants;
 pub(crate) mod peer;
 pub(crate) mod permissions;
 pub(crate) mod rate_limit;
+pub(crate) mod task_token;
 pub(crate) mod tokens;
 
 use std::sync::atomic::AtomicBool;

@@ -18,6 +18,11 @@ impl Access {
     pub(crate) fn verify(&self, bearer: &Bearer) -> Result<Principal, TokenError> {
         let unknown = || TokenError::Unknown(bearer.id().to_owned());
         let (platform, now) = self.platform().zip(self.time()).ok_or_else(unknown)?;
+        if let Some(sealed) = bearer.sealed() {
+            let (principal, expires) = self.task_token(&sealed).ok_or_else(unknown)??;
+            let cause = || format!("the token of {principal} has expired; read its file again");
+            return if now < expires { Ok(principal) } else { Err(TokenError::Ended(cause())) };
+        }
         let token = bearer.verify(&platform.people, now)?;
         if token.needs_credential && self.credentials().secret(&token.principal).is_none() {
             return Err(TokenError::Ended(format!(
@@ -42,6 +47,15 @@ impl Access {
             )));
         }
         Ok(token.principal.clone())
+    }
+
+    /// Checks that a stream that was opened with a token may stay open. That of a task lasts as long as the task, whose
+    /// token is renewed meanwhile.
+    pub(crate) fn verify_stream(&self, bearer: &Bearer) -> Result<(), TokenError> {
+        match bearer.sealed().and_then(|sealed| self.task_token(&sealed)) {
+            Some(opened) => opened.map(drop),
+            None => self.verify(bearer).map(drop),
+        }
     }
 
     /// Returns the principal of a request's token or of its password in `--credentials`. No module is asked.

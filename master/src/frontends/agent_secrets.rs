@@ -1,9 +1,10 @@
-//! The gRPC service that gives an agent the secrets and files of its own tasks, and locates their images.
+//! The gRPC service that gives an agent the secrets, files and identities of its own tasks, and locates their images.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use identity::token::Bearer;
 use platform_state::images;
 use platform_state::secrets::{Command, context, normalize};
 use protocol::v1::{ContainerInfo, ExecutorInfo, TaskInfo};
@@ -13,17 +14,20 @@ use scheduler_core::services::secrets::launched_on;
 use scheduler_core::template::{FileMetadata, Mount, MountSource};
 use statemachine::task::Task;
 use statemachine::{AgentId, FrameworkId, TaskId, TaskKey, Time};
+use task_launch::identity::{CA, DIRECTORY, MASTERS, TOKEN};
 use task_launch::{LaunchMessage, Reference, executor};
 use task_secrets::rpc::{Entry, Fetch, Fetched, Layout};
 use tonic::{Request, Response, Status};
 
 use super::agent_health;
 use super::transport::GrpcUpload;
+use crate::auth::task_token;
 use crate::leader::Caller;
 use crate::quorum::leadership::LeaderStatus;
 use crate::quorum::replica::Machines;
 use crate::service::builtin::{Snapshot, decide_platform};
 use crate::service::images::locate;
+use crate::service::keys;
 use crate::service::master::Master;
 use crate::wire::convert::decode_own;
 
@@ -46,7 +50,7 @@ async fn respond(master: &Master, request: Fetch) -> Result<Fetched, Status> {
     };
     let machines = master.committed.machines();
     if !request.announces_resolver {
-        return deliver(master, &machines, agent, &request);
+        return deliver((master, term), &machines, agent, &request).await;
     }
     let known = machines.scheduler.platform.secrets.resolvers.iter().copied();
     let removed = known.filter(|it| !machines.cluster.state.agents.contains_key(it)).collect();
@@ -58,8 +62,8 @@ async fn respond(master: &Master, request: Fetch) -> Result<Fetched, Status> {
 }
 
 /// Looks a reference up in the definition that the task is launched or prepared from. The task's own message is not trusted.
-fn deliver(
-    master: &Master,
+async fn deliver(
+    (master, term): (&Master, u64),
     machines: &Machines,
     agent: AgentId,
     request: &Fetch,
@@ -95,6 +99,9 @@ fn deliver(
             let requested = images::Reference::split(name);
             own.filter(|it| it.repository == requested.repository).ok_or_else(denied)?;
             return image(master, requested, agent);
+        }
+        Reference::Mount(DIRECTORY) if container.identity => {
+            return Box::pin(identity_files((master, term), machines, (agent, task))).await;
         }
         Reference::Mount(path) => {
             container.mounts.iter().find(|it| it.path == path).ok_or_else(denied)?
@@ -165,6 +172,36 @@ fn deliver_to_tenant(
         current.map(|secret| secret.current),
         (name.as_str(), Mount::SECRET_MODE),
     ))
+}
+
+/// Returns the files of an identity, with a new token.
+async fn identity_files(
+    (master, term): (&Master, u64),
+    machines: &Machines,
+    (agent, task): (AgentId, TaskId),
+) -> Result<Fetched, Status> {
+    let (state, cluster) = (&machines.scheduler, &machines.cluster.state);
+    let is_own = launched_on((state, cluster), agent, &task).is_some_and(|(_, own)| own.identity);
+    // A preparation starts nothing, and names the task that it replaces, which may run on another agent.
+    let Some(launched_at) = state.task(cluster, &task).filter(|_| is_own).map(|it| it.launched_at)
+    else {
+        return Ok(Fetched { is_directory: true, ..Fetched::default() });
+    };
+    let claims = task_token::claims(task, launched_at, master.now());
+    let sealed = keys::seal(master, term, task_token::CONTEXT, &claims).await;
+    let token = Bearer::of_task(&sealed.map_err(|error| Status::unavailable(error.to_string()))?);
+    let files = [
+        (TOKEN, token.expose()),
+        (CA, state.platform.nodes.trusted()),
+        (MASTERS, master.addresses().join(",")),
+    ];
+    let entry = |(path, content): (&str, String)| Entry {
+        path: path.into(),
+        mode: Mount::SECRET_MODE,
+        content: Some(content.into()),
+        ..Entry::default()
+    };
+    Ok(Fetched { is_directory: true, entries: files.map(entry).into(), layout: None })
 }
 
 fn secret(

@@ -87,6 +87,10 @@ fn reply(
             master.counters.retain(state);
             events::subscribed(master, session, framework, &wire_id);
         }
+        // Two copies have subscribed at the same time. An ERROR would abort this one, whose retry gets the cause.
+        (ReplyTo::Scheduler(session), Err(Rejection::FrameworkInUse(_))) => {
+            master.streams.end(session);
+        }
         (ReplyTo::Scheduler(session), outcome) => {
             let message = outcome.err().map_or_else(String::new, |rejection| rejection.to_string());
             events::fail(master, session, message);

@@ -6,14 +6,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use history::JournalError;
+use identity::token::TokenError;
 use journal::{Journal, ReadError};
+use platform_state::Sealed;
 use protocol::v1::{self, MasterInfo, master_info};
-use statemachine::{Command, Rejection, Reply, Session, Time};
+use statemachine::{Command, Principal, Rejection, Reply, Session, Time};
 use tokio::sync::Semaphore;
 
-use crate::auth::Access;
 use crate::auth::committed::{Committed, Platform};
 use crate::auth::rate_limit::Admission;
+use crate::auth::{Access, task_token};
 use crate::config::Flags;
 use crate::leader::{AgentFaults, Caller, Discovery, Inbox, SubmitError, calendar_time};
 use crate::quorum::leadership::LeadershipWatch;
@@ -82,6 +84,11 @@ impl Committed for Master {
 
     fn access_suspended_at(&self) -> Option<Time> {
         self.committed.machines().scheduler.access_suspended_at()
+    }
+
+    fn task_token(&self, sealed: &Sealed) -> Result<(Principal, Time), TokenError> {
+        let machines = self.committed.machines();
+        task_token::open(&self.keyring, (&machines.scheduler, &machines.cluster.state), sealed)
     }
 
     fn time(&self) -> Time {

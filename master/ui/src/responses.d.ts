@@ -123,6 +123,7 @@ export type Container = {
   environment?: Record<string, Variable>;
   expandsHostname?: boolean;
   healthChecks?: Array<HealthCheck>;
+  identity?: boolean;
   image?: Image | null;
   killGracePeriod?: Seconds | null;
   labels?: Record<string, string>;

@@ -1,4 +1,6 @@
 //! The text of a token, `mesolith_ID_SECRET`, and its verification. The cluster stores only the hash of the secret.
+//!
+//! The token of a task's identity is `mesolith_task_SECRET`. Its secret is a sealed value, so the cluster stores nothing.
 
 use std::fmt::{self, Write};
 use std::str::FromStr;
@@ -6,6 +8,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use platform_state::Sealed;
 use platform_state::people::{self, Kind, Token, is_sso};
 use ring::digest::{SHA256, digest};
 use ring::rand::SystemRandom;
@@ -17,6 +20,10 @@ pub const PREFIX: &str = "mesolith_";
 pub(crate) const ID_DIGITS: usize = 12;
 /// The number of hexadecimal digits of a secret.
 pub(crate) const SECRET_DIGITS: usize = 64;
+/// The id of every task's token.
+const TASK_ID: &str = "task";
+/// The maximum number of hexadecimal digits of the secret of a task's token.
+const TASK_DIGITS_MAX: usize = 4096;
 
 /// A token as its holder has it.
 #[derive(Clone, PartialEq, Eq)]
@@ -56,6 +63,20 @@ impl Bearer {
         let digits = hex(&random.map_err(|_| NoRandomness)?.expose());
         let (id, rest) = digits.split_at(ID_DIGITS);
         Ok(Self { id: id.to_owned(), secret: rest[..SECRET_DIGITS].to_owned() })
+    }
+
+    /// Returns the token of a task that has this sealed value.
+    pub fn of_task(sealed: &Sealed) -> Self {
+        Self { id: TASK_ID.into(), secret: hex(&sealed.key.to_be_bytes()) + &hex(&sealed.bytes) }
+    }
+
+    /// Returns the sealed value, if this is the token of a task.
+    pub fn sealed(&self) -> Option<Sealed> {
+        let digits = (self.id == TASK_ID).then_some(self.secret.as_bytes())?;
+        let byte = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok();
+        let bytes: Vec<u8> = digits.chunks(2).map(byte).collect::<Option<_>>()?;
+        let (key, rest) = bytes.split_first_chunk()?;
+        Some(Sealed { key: u64::from_be_bytes(*key), bytes: rest.to_vec().into() })
     }
 
     /// Replaces the id with the start of a hash.
@@ -124,7 +145,10 @@ impl FromStr for Bearer {
 
     fn from_str(text: &str) -> Result<Self, TokenError> {
         let parts = text.trim().strip_prefix(PREFIX).and_then(|it| it.split_once('_'));
-        let parts = parts.filter(|it| is_hex(it.0, ID_DIGITS) && is_hex(it.1, SECRET_DIGITS));
+        let parts = parts.filter(|&(id, secret)| match id {
+            TASK_ID => is_hex(secret, secret.len().clamp(SECRET_DIGITS, TASK_DIGITS_MAX) & !1),
+            _ => is_hex(id, ID_DIGITS) && is_hex(secret, SECRET_DIGITS),
+        });
         let (id, secret) = parts.ok_or(TokenError::Malformed)?;
         Ok(Self { id: id.to_owned(), secret: secret.to_owned() })
     }
@@ -205,6 +229,23 @@ mod tests {
         assert!(error(&state, &bearer, 0).contains("was revoked at 1970-01-01T00:00:02Z"));
         let guessed = Bearer { secret: "0".repeat(SECRET_DIGITS), ..bearer };
         assert!(error(&state, &guessed, 0).contains("is unknown"));
+    }
+
+    #[test]
+    fn the_token_of_a_task_carries_its_sealed_value() {
+        let sealed = Sealed { key: 7, bytes: (0..=255).collect::<Vec<u8>>().into() };
+        let text = Bearer::of_task(&sealed).expose();
+        let parsed = Bearer::in_header(&format!("Bearer {text}")).expect("a token").expect("valid");
+        assert_eq!(parsed.sealed(), Some(sealed));
+        assert!(matches!(
+            parsed.verify(&people::State::default(), Time(0)),
+            Err(TokenError::Unknown(_))
+        ));
+        assert_eq!(Bearer::generate().expect("random").sealed(), None);
+        let long = text.clone() + &"0".repeat(TASK_DIGITS_MAX);
+        for malformed in [&text[..text.len() - 1], &text[..40], &long, &text.replace("ff", "+f")] {
+            assert_eq!(malformed.parse::<Bearer>(), Err(TokenError::Malformed));
+        }
     }
 
     #[test]

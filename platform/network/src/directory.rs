@@ -1,11 +1,12 @@
 //! The decoded form of the feed's network keys.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
 
 use crate::feed::Table;
 use crate::model::{
-    FRAMEWORK_USERS, HOSTS, Host, MASTERS, PREFIX, SETTINGS, Settings, TRIAL, WORKLOADS, Workload,
+    API, FRAMEWORK_USERS, HOSTS, Host, MASTERS, PREFIX, SETTINGS, Settings, TRIAL, WORKLOADS,
+    Workload,
 };
 
 /// The hosts and workloads of the network.
@@ -19,6 +20,8 @@ pub struct Directory {
     pub masters: Vec<Ipv4Addr>,
     /// See [`FRAMEWORK_USERS`].
     pub framework_users: Vec<String>,
+    /// Where the masters serve their API.
+    pub api: Vec<SocketAddrV4>,
     /// By the numbers of their agents.
     pub hosts: BTreeMap<String, Host>,
     /// By the id of a service, `job:NAME`, or `framework:/NAMESPACE/ID`.
@@ -45,6 +48,8 @@ impl Directory {
                 self.framework_users = table.get(key).unwrap_or_default();
             } else if key == TRIAL {
                 self.is_on_trial = table.get(key).unwrap_or_default();
+            } else if key == API {
+                self.api = table.get(key).unwrap_or_default();
             } else if key == MASTERS {
                 self.masters = table.get(key).unwrap_or_default();
             }

@@ -17,6 +17,8 @@ pub const TRIAL: &str = "network/trial";
 pub const MASTERS: &str = "network/masters";
 /// The key of the Unix users whose programs on a host reach only the workloads outside all namespaces.
 pub const FRAMEWORK_USERS: &str = "network/framework-users";
+/// The key of the addresses and ports of the masters' API.
+pub const API: &str = "network/api";
 /// The prefix of each [`Host`], before its agent's number.
 pub const HOSTS: &str = "network/hosts/";
 /// The prefix of each [`Workload`], before the id of a service, `job:NAME`, or `framework:/NAMESPACE/ID`.
@@ -104,6 +106,12 @@ pub struct Workload {
     /// Whether it is limited to the addresses and names of the network.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_internal: bool,
+    /// Whether it may connect to the masters' [API].
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_identity: bool,
+    /// Its containers that may not, because they run a version without an identity.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub without_identity: Vec<Ipv4Addr>,
     /// Whether it is meant to have several instances, and one of them is healthy.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_replicated: bool,

@@ -16,16 +16,23 @@ pub struct Rights {
     namespaces: Option<Arc<BTreeMap<Arc<str>, bool>>>,
     /// When each of those was created, in Unix milliseconds.
     creation_times: Option<Arc<BTreeMap<Arc<str>, u64>>>,
+    /// The namespace whose frameworks the principal may run and read, without being a member.
+    identity_of: Option<Arc<str>>,
 }
 
 impl Rights {
     /// Allows everything.
-    pub const ALL: Self =
-        Self { acls: None, principal: None, namespaces: None, creation_times: None };
+    pub const ALL: Self = Self {
+        acls: None,
+        principal: None,
+        namespaces: None,
+        creation_times: None,
+        identity_of: None,
+    };
 
     /// Creates the permissions of a principal, or of an unauthenticated client.
     pub fn new(acls: Option<Arc<Acls>>, principal: Option<Arc<str>>) -> Self {
-        Self { acls, principal, namespaces: None, creation_times: None }
+        Self { acls, principal, namespaces: None, creation_times: None, identity_of: None }
     }
 
     /// Makes the principal a member of namespaces, each with whether it may change it. A member may view a namespace's
@@ -34,6 +41,17 @@ impl Rights {
     pub fn with_namespaces(self, namespaces: impl IntoIterator<Item = (Arc<str>, bool)>) -> Self {
         let namespaces: BTreeMap<_, _> = namespaces.into_iter().collect();
         Self { namespaces: (!namespaces.is_empty()).then(|| Arc::new(namespaces)), ..self }
+    }
+
+    /// Makes the principal an identity of a namespace, which may run and read only its frameworks.
+    #[must_use]
+    pub fn with_identity_of(self, namespace: Arc<str>) -> Self {
+        Self { identity_of: Some(namespace), ..self }
+    }
+
+    /// Returns the namespace that the principal is an identity of.
+    pub fn identity_of(&self) -> Option<&str> {
+        self.identity_of.as_deref()
     }
 
     /// Adds when the principal's namespaces were created, in Unix milliseconds. A name may have had another owner before.
@@ -143,6 +161,9 @@ impl Rights {
         let principal = self.principal.as_deref();
         match (&self.acls, &self.namespaces) {
             (None, _) => String::new(),
+            (Some(_), None) if self.identity_of.is_some() => {
+                format!(" for {principal:?} since {:?}", self.creation_times)
+            }
             (Some(_), None) => format!(" for {principal:?}"),
             (Some(_), Some(namespaces)) => {
                 format!(" for {principal:?} in {namespaces:?} since {:?}", self.creation_times)

@@ -307,6 +307,8 @@ fn authorize_start(
     spec: &Spec,
     current: Option<&Spec>,
 ) -> Result<(), Error> {
+    crate::identity::authorize(context.permissions, prefix, &spec.template)
+        .map_err(Error::Forbidden)?;
     let by_acls = authorize_definition(context, spec);
     if by_acls.is_ok() || !context.permissions.is_operator_of(prefix) {
         return by_acls;

@@ -180,6 +180,8 @@ impl<'a> Review<'a> {
             shared_paths: _,
             kill_grace_period: _,
             tty: _,
+            // It grants less than the operator has who defines it.
+            identity: _,
         } = container;
         match image {
             Some(image) => self.image(&format!("{field}/image"), container, image),

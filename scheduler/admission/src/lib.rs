@@ -32,6 +32,7 @@ pub mod failover;
 pub mod frameworks;
 pub mod harmless;
 mod http;
+mod identity;
 pub mod images;
 mod intent;
 pub mod json;

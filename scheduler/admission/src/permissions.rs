@@ -35,9 +35,11 @@ pub fn check_change_path(rights: &Rights, path: &str) -> Result<(), String> {
     if may_change_path(rights, path) { Ok(()) } else { Err(denial(rights)) }
 }
 
-/// Returns whether the principal is an administrator, or a member of a framework's namespace.
+/// Returns whether the principal is an administrator, or a member or an identity of a framework's namespace.
 pub fn may_view_tenant(rights: &Rights, tenant: &Tenant) -> bool {
-    is_member_of_tenant(rights, tenant) || is_administrator(rights)
+    let is_identity = rights.identity_of() == Some(&*tenant.namespace)
+        && rights.creation_time(&tenant.namespace) == tenant.created_at.0;
+    is_identity || is_member_of_tenant(rights, tenant) || is_administrator(rights)
 }
 
 /// Returns whether the principal is an administrator, or an operator of a framework's namespace.
@@ -48,7 +50,10 @@ pub fn may_change_tenant(rights: &Rights, tenant: &Tenant) -> bool {
 
 /// Iterates over the namespaces in which the principal may run frameworks without being an administrator.
 pub fn operated_namespaces(rights: &Rights) -> impl Iterator<Item = &str> {
-    rights.namespaces().filter_map(|(name, operates)| operates.then_some(name))
+    rights
+        .namespaces()
+        .filter_map(|(name, operates)| operates.then_some(name))
+        .chain(rights.identity_of())
 }
 
 /// Returns whether the principal may subscribe a framework in a namespace, and make its calls.

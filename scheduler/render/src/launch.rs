@@ -135,7 +135,8 @@ pub fn attempt(
         let container = with_arguments(&container, launch.run.arguments.as_deref());
         let name = format!("ChronosTask:{}", launch.job.name);
         let (mut rendered, mut message) = task::render(&shared, &container, &name, generated);
-        (message.is_job, message.may_be_slot) = (true, launch.may_be_slot);
+        // A token must not outlast the index that it was issued for.
+        (message.is_job, message.may_be_slot) = (true, launch.may_be_slot && !container.identity);
         message.generations.clone_from(launch.generations);
         message.is_preemptible = launch.spec().policy.is_preemptible;
         message.starts_in_sandbox = shared.is_typed

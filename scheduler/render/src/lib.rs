@@ -13,6 +13,7 @@ mod container;
 mod environment;
 mod framework;
 mod id;
+mod identity;
 mod launch;
 mod message;
 mod ports;

@@ -73,6 +73,7 @@ pub(crate) fn of(
         login_owner,
         mounts: mounts.filter_map(|(index, own)| Some((index, mount(&own.source)?))).collect(),
         owners: owners.collect(),
+        identity: container.mounts.len().checked_sub(1).filter(|_| container.identity),
         ..LaunchMessage::default()
     }
 }

@@ -9,7 +9,7 @@ use task_launch::LaunchMessage;
 
 use crate::container::{self, Shared, invocation, labels, secret};
 use crate::environment::Variables;
-use crate::{checks, message};
+use crate::{checks, identity, message};
 
 /// Renders a container. Its own name replaces `name`, and its own variables replace those in `generated`.
 pub(crate) fn render(
@@ -18,7 +18,7 @@ pub(crate) fn render(
     name: &str,
     mut generated: Variables,
 ) -> (v1::TaskInfo, LaunchMessage) {
-    let expanded = expand_hostname(shared, of);
+    let expanded = identity::add(expand_hostname(shared, of), shared.prefix, &mut generated);
     let of = &*expanded;
     let Container {
         name: own_name,
@@ -43,6 +43,7 @@ pub(crate) fn render(
         pre_stop: _,
         expands_hostname: _,
         prints_digest: _,
+        identity: _,
         required_paths: _,
         shared_paths: _,
         kill_grace_period,

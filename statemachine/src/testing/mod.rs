@@ -233,6 +233,7 @@ impl World {
                 minimums: std::collections::BTreeMap::new(),
                 failover_timeout_ms: 60_000,
                 tenant: None,
+                name: None,
                 payload: Bytes::new(),
             },
             suppressed: Vec::new(),

@@ -14,6 +14,11 @@ pub enum Rejection {
     /// The framework is disconnected, or the call came over a stale session.
     #[error("Framework is not subscribed")]
     FrameworkNotSubscribed,
+    /// Another scheduler has the framework of a namespace with this name. The caller retries.
+    #[error(
+        "Framework '{0}' has another scheduler; retry until that has disconnected, or choose another name"
+    )]
+    FrameworkInUse(Arc<str>),
     /// The `FrameworkInfo` or its update is invalid.
     #[error("{0}")]
     FrameworkInvalid(Arc<str>),

@@ -99,6 +99,7 @@ fn framework_description() -> Arc<framework::Description> {
         minimums: [("*".into(), vec![cpus(10)])].into(),
         failover_timeout_ms: 3_600_000,
         tenant: None,
+        name: None,
         payload: Bytes::from_static(b"framework info"),
     })
 }

@@ -147,6 +147,7 @@ fn set_up(bench: &mut Bench) {
             minimums: std::collections::BTreeMap::new(),
             failover_timeout_ms: 60_000,
             tenant: None,
+            name: None,
             payload: bytes::Bytes::new(),
         },
         suppressed: Vec::new(),

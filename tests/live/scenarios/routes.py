@@ -18,6 +18,7 @@ from tenants.site import AGENT_PORT, MASTER_PORT, Caller, Site, Stream, site_of,
 
 # Every value of the namespace contains this word, and no request does.
 PRIVATE = "hushhush"
+IDENTITY = "service:zebra/scheduler"
 PROTOS = Path(__file__).parents[3] / "protocol/proto/mesolith"
 DENIED = (401, 403, 404)
 SCHEDULER_APIS = ("/api/workloads/", "/v2/", "/scheduler/", "/v1/scheduler/")
@@ -179,6 +180,28 @@ def try_route(site: Site, agent: Caller, row: list[str], values: dict[str, str],
                 yield f"{method} {path} reveals that it exists: {status} instead of {absent}"
 
 
+def identity_of(site: Site) -> Caller:
+    """Starts a service of `zebra` with an identity, and returns a client with its token."""
+    service = {"id": "zebra/scheduler", "template": template("exec sleep 1000", identity=True)}
+    site.ann.workloads("PUT", "services", {"services": [service]})
+    site.healthy("zebra/scheduler")
+    caller = Caller(site, IDENTITY, site.ann.run("service", "exec", "zebra/scheduler", "cat", "/run/mesolith/token").stdout)
+    assert caller.call("GET", "/api/auth/whoami")["principal"] == IDENTITY
+    return caller
+
+
+def try_identity(identity: Caller, row: list[str], values: dict[str, str], port: int) -> Iterator[str]:
+    """Sends one sample with an identity of `zebra`, which neither reads nor changes its services, and yields what is wrong."""
+    access, method, path, body = (string.Template(it).substitute(values) for it in row)
+    is_endless = path in ("/v2/events", "/events") or '"SUBSCRIBE"' in body
+    status, text = identity.send(method, path, body or None, port, is_endless)
+    is_read = access in ("member", "user") and (method == "GET" or path == "/api/v1")
+    is_unknown = status == 400 and "scheduler/" in path and "does not exist" in text
+    is_right = status < 500 if access == "public" else status in DENIED or is_unknown or (is_read and status < 300)
+    if not is_right or any(it in text and it not in path + body for it in (PRIVATE, "zebra_web", "blog")):
+        yield f"{method} {path} as {identity.name}: {status}: {text[:300]}"
+
+
 def try_grpc(site: Site, agent: Caller) -> Iterator[str]:
     """Calls every gRPC method with an empty message, and yields those that serve a member or, for the quorum, an agent."""
     methods = ["agents.channel.Channel/Session", "agents.channel.Channel/Feed", "agents.Secrets/Fetch"]
@@ -211,7 +234,7 @@ def objects(site: Site) -> list:
 def changes(site: Site) -> list[dict]:
     """Returns the journal's records of the principals that may change nothing of `zebra`."""
     lines = site.admin.run("replay", "log", f"{site.host.work_dir}/master", "--json").stdout.splitlines()
-    own = [it for it in map(json.loads, lines) if it.get("principal") in ("bob", "vic", "guest")]
+    own = [it for it in map(json.loads, lines) if it.get("principal") in ("bob", "vic", "guest", IDENTITY)]
     # A viewer may download the sandbox's files.
     return [it for it in own if it["event"] != "RequestsRefused" and (it["principal"], it.get("action")) != ("vic", "download")]
 
@@ -283,9 +306,11 @@ def run(mesolith: str, rng: random.Random) -> None:
         unknown = list(unknown_routes(site))
         assert not unknown, f"add these routes to tests/live/tenants/samples.py: {unknown}"
 
+        identity = identity_of(site)
         before = objects(site), changes(site)
         tables = [(samples.master(), MASTER_PORT), (samples.rows(samples.AGENT_ROUTES), AGENT_PORT)]
         faults = [fault for rows, port in tables for row in rows for fault in try_route(site, agent, row, values, port)]
+        faults += [fault for rows, port in tables for row in rows for fault in try_identity(identity, row, values, port)]
         faults += try_grpc(site, agent)
         assert not faults, "\n".join(faults)
         assert (objects(site), changes(site)) == before

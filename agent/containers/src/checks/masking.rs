@@ -9,10 +9,12 @@ use agent_shim::runtime_directory::RuntimeDirectory;
 use task_checks::{BODY_BYTES_MAX, Response};
 use task_secrets::masking::{Truncation, mask};
 
+use crate::storage::identity;
+
 /// No secret is larger.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// Reads a container's secret variables, and the single files that it mounts from memory. The agent does not know
+/// Reads a container's secret variables, its token, and the single files that it mounts from memory. The agent does not know
 /// which of those are secrets.
 pub(super) fn secrets_in(runtime: &Path) -> Vec<Vec<u8>> {
     let Ok(entries) = fs::read_dir(memory_directory::path(runtime)) else { return Vec::new() };
@@ -25,7 +27,11 @@ pub(super) fn secrets_in(runtime: &Path) -> Vec<Vec<u8>> {
     });
     let spec = RuntimeDirectory(runtime.to_owned()).read_spec().unwrap_or_default();
     let variables = spec.environment.iter().filter(|it| spec.secret_variables.contains(&it.0));
-    variables.map(|(_, value)| value.clone().into_bytes()).chain(files).collect()
+    variables
+        .map(|(_, value)| value.clone().into_bytes())
+        .chain(files)
+        .chain(identity::token(runtime))
+        .collect()
 }
 
 /// Masks the secrets in the body of a preserved response.

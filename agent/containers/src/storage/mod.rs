@@ -4,6 +4,7 @@ pub mod access;
 pub(crate) mod agent_directories;
 pub(crate) mod confined_path;
 pub mod host_data;
+pub mod identity;
 pub mod kept_copies;
 pub(crate) mod merge;
 pub mod root_volumes;

@@ -17,6 +17,14 @@ pub(crate) fn read_small(path: &Path) -> anyhow::Result<String> {
     text_file::decode(&read_bytes(path)?).with_context(|| format!("cannot read {}", path.display()))
 }
 
+/// Returns the value of a connection setting, which is in a file if its text is `file://PATH`.
+pub(crate) fn read_setting(text: &str) -> anyhow::Result<String> {
+    match text.strip_prefix("file://") {
+        Some(path) => Ok(read_small(Path::new(path))?.trim().to_owned()),
+        None => Ok(text.to_owned()),
+    }
+}
+
 /// Reads a PEM file. The text around its sections may have any encoding.
 pub(crate) fn read_pem(path: &Path) -> anyhow::Result<String> {
     Ok(text_file::decode_lossy(&read_bytes(path)?).0)
@@ -49,6 +57,17 @@ pub(crate) fn read_ca(path: &Path) -> anyhow::Result<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_setting_can_name_a_file() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "a:1,b:2\n").unwrap();
+        assert_eq!(read_setting(&format!("file://{}", file.path().display())).unwrap(), "a:1,b:2");
+        assert_eq!(read_setting("a:1").unwrap(), "a:1");
+        assert!(
+            read_setting("file:///no/such/file").unwrap_err().to_string().contains("/no/such/file")
+        );
+    }
 
     #[test]
     fn files_are_read_as_editors_save_them() {

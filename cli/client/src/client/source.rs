@@ -1,4 +1,4 @@
-//! The value of `--master`: a list of addresses or a ZooKeeper URL.
+//! The value of `--master`: a list of addresses, a ZooKeeper URL, or a file with either.
 
 use std::str::FromStr;
 
@@ -16,6 +16,7 @@ impl FromStr for MasterSource {
     type Err = anyhow::Error;
 
     fn from_str(text: &str) -> anyhow::Result<Self> {
+        let text = super::files::read_setting(text)?;
         if text.starts_with(zookeeper::SCHEME) {
             return Ok(Self::ZooKeeper(text.parse()?));
         }

@@ -15,7 +15,7 @@ use protocol::tls::{Authorities, Trust};
 
 use super::address::Address;
 use super::context;
-use super::files::read_token;
+use super::files::{read_setting, read_token};
 use super::source::MasterSource;
 use crate::flags::{ssl_prefix, variables};
 use crate::say::chain;
@@ -79,7 +79,7 @@ struct TrustFlags {
     )]
     context_name: Option<String>,
 
-    /// File with the token to authenticate with; `MESOLITH_TOKEN` can hold the token itself
+    /// File with the token to authenticate with; `MESOLITH_TOKEN` can hold the token itself, or `file://PATH`
     #[arg(long, global = true, help_heading = "Connection", value_name = "PATH")]
     token_file: Option<PathBuf>,
 
@@ -91,7 +91,7 @@ struct TrustFlags {
     #[arg(long, global = true, hide = true, env = "MESOLITH_DIRECT", value_parser = clap::builder::FalseyValueParser::new())]
     direct: bool,
 
-    /// The CA certificates in PEM
+    /// The CA certificates in PEM, or `file://PATH`
     #[arg(long, global = true, hide = true, env = "MESOLITH_CA", hide_env_values = true)]
     ca_text: Option<String>,
 
@@ -170,7 +170,7 @@ impl TrustFlags {
         let ca_file = self.authorities.or_else(|| path("CA_FILE"));
         let authorities = match (set(self.ca_text), context) {
             (Some(pem), _) if ca_file.is_none() => Some(Authorities::from_certificates(
-                context::certificates(&pem).context("cannot use MESOLITH_CA")?,
+                context::certificates(&read_setting(&pem)?).context("cannot use MESOLITH_CA")?,
             )),
             _ if ca_file.is_some() || ssl_prefix::is_enabled(&variables) => {
                 Some(Authorities::load(ca_file.as_deref(), path("CA_DIR").as_deref())?)
@@ -190,7 +190,7 @@ impl TrustFlags {
             (Some(path), ..) => drop(TOKEN.set(read_token(&path)?)),
             (_, Some(path), ..) => drop(CREDENTIAL.set(Credential::load(&path)?)),
             (.., Some(text), _) => {
-                drop(TOKEN.set(text.parse().context("cannot use MESOLITH_TOKEN")?));
+                drop(TOKEN.set(read_setting(&text)?.parse().context("cannot use MESOLITH_TOKEN")?));
             }
             (.., Some(text)) => drop(TOKEN.set(text.parse().context("cannot use the context")?)),
             _ => {}

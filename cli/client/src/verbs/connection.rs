@@ -14,7 +14,7 @@ pub struct Masters {
     #[command(flatten)]
     _security: ClientSecurity,
 
-    /// Comma-separated master addresses, or a zk:// URL; redirects to the leader are followed [default: those of the
+    /// Comma-separated master addresses, a zk:// URL or `file://PATH`; redirects to the leader are followed [default: those of the
     /// context, or else 127.0.0.1:5050]
     #[arg(
         long = "master",

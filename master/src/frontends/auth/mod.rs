@@ -50,6 +50,13 @@ async fn lead(call: &Call<'_>) -> Result<Response<Body>, ApiError> {
         return sso::step(call).await;
     }
     let sender = &Sender::of(call.master, call.parts).await?;
+    if sender.permissions.identity_of().is_some() {
+        let cause = "an identity cannot create, list or revoke tokens";
+        return Err(ApiError::Forbidden(format!(
+            "Not authorized as '{}': {cause}",
+            sender.principal
+        )));
+    }
     call.route
         .permission
         .check(&sender.permissions, &call.parameter)

@@ -137,6 +137,7 @@ impl From<Rejection> for ApiError {
         match rejection {
             Rejection::FrameworkNotSubscribed => Self::Forbidden(text),
             Rejection::Conflict(_) => Self::Conflict(text),
+            Rejection::FrameworkInUse(_) => Self::Unavailable(text),
             Rejection::Changed => Self::Changed(text),
             _ => Self::BadRequest(text),
         }

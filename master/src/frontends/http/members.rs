@@ -14,7 +14,8 @@ use platform_state::people::is_metrics_reader;
 use protocol::access::Action;
 
 use super::body::{ApiError, Body, boxed};
-use super::{caller, route};
+use super::caller;
+use super::route::{self, Route};
 use crate::auth::Realm;
 use crate::service::master::Master;
 
@@ -43,6 +44,11 @@ pub(super) fn admit(master: &Master, realm: Realm, parts: &Parts) -> Result<(), 
             return Ok(());
         }
         format!("it may read only {}", METRICS_PATHS.join(", "))
+    } else if let Some(namespace) = permissions.identity_of() {
+        if realm == Realm::Scheduler || is_open_read(parts) {
+            return Ok(());
+        }
+        format!("an identity may only run and read the frameworks of the namespace {namespace}")
     } else if has_actions {
         return Ok(());
     } else if is_node(principal) {
@@ -66,6 +72,13 @@ pub(super) fn admit(master: &Master, realm: Realm, parts: &Parts) -> Result<(), 
         "this requires an administrator".to_owned()
     };
     Err(ApiError::Forbidden(format!("Not authorized as '{principal}': {cause}")))
+}
+
+/// Returns whether a request is a member's read, or a call of the operator API, which authorizes each type.
+fn is_open_read(parts: &Parts) -> bool {
+    let path = route::decode(parts.uri.path());
+    (parts.method.is_safe() || Route::find(parts.uri.path()) == Some(Route::Operator))
+        && routes::members::is_open(parts.method.as_str(), &path)
 }
 
 /// Returns whether a path is a file of the web UI, which holds no data.

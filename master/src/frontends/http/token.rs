@@ -98,7 +98,7 @@ pub(crate) fn end(access: &Access, parts: &Parts) -> BoxFuture<'static, TokenErr
         let Some(bearer) = bearer else { return std::future::pending().await };
         loop {
             tokio::time::sleep(RECHECK).await;
-            if let Err(error) = access.verify(&bearer) {
+            if let Err(error) = access.verify_stream(&bearer) {
                 return error;
             }
         }

@@ -1,6 +1,7 @@
 //! `POST /api/v1/scheduler`: the HTTP front end of the scheduler service.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{ACCEPT, CONTENT_TYPE, HeaderName, HeaderValue};
@@ -23,6 +24,8 @@ use crate::sessions::streams::Encoding;
 
 /// The header that ties calls to a subscription.
 const STREAM_ID: HeaderName = HeaderName::from_static("mesos-stream-id");
+/// The connection timeout of a scheduler that runs in the cluster, where a standby may wait for its framework.
+const IDENTITY_ACK_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Handles one call. The checks run in the same order as in Mesos.
 pub(crate) async fn handle(
@@ -63,7 +66,9 @@ async fn subscribe(
     let (stream_id, encoding) = (scheduler::new_stream_id(), Encoding::RecordIo(content_type));
     let opened = scheduler::subscribe(master, client, &stream_id, encoding, call).await?;
     if let Some(socket) = parts.extensions.get::<Socket>() {
-        socket.require_acks(master.config.scheduler_connection_timeout);
+        let timeout = master.config.scheduler_connection_timeout;
+        let is_identity = caller::permissions(master, parts).identity_of().is_some();
+        socket.require_acks(if is_identity { timeout.min(IDENTITY_ACK_TIMEOUT) } else { timeout });
     }
     let heartbeat = encoding.encode(&events::heartbeat());
     let mut response = stream::response(master, opened, content_type, ([], heartbeat));

@@ -38,6 +38,11 @@ pub(super) fn generated_host_name(is_docker: bool, container: String) -> String 
     if is_docker { replica::hostname(replica::container_of(&container)) } else { container }
 }
 
+/// Returns whether the version that an instance was launched from has an identity.
+fn has_identity(service: &Service, instance: &Instance) -> bool {
+    service.versions.get(&instance.version).is_some_and(|it| it.spec.template.has_identity())
+}
+
 /// A workload for the feed.
 pub(super) struct Described {
     pub(super) workload: Workload,
@@ -118,6 +123,8 @@ impl States<'_> {
             address: platform.network.addresses.get(id).copied(),
             is_replicated: !matches!(service.current.scale, Scale::Count(0 | 1))
                 && service.instances.values().any(|it| it.accepts_traffic()),
+            has_identity: service.current.spec.template.has_identity()
+                || service.instances.values().any(|it| has_identity(service, it)),
             ..workload(id.to_owned(), settings_of(service)?)
         };
         self.confine(&mut workload, service.current.spec.is_private());
@@ -152,6 +159,9 @@ impl States<'_> {
             };
             let is_ready = endpoints.contains(&instance.id);
             workload.instances.push(model::Instance { address, is_ready, index: instance.index });
+            if workload.has_identity && !has_identity(service, instance) {
+                workload.without_identity.push(address);
+            }
             let spec = service.policy_of(instance);
             let own = published_by(spec, Some(instance.slot()));
             if !workload.published.is_empty() && own != workload.published {
@@ -184,6 +194,8 @@ impl States<'_> {
         let mut workload =
             Workload { namespace: namespace.map(ToString::to_string), ..workload(path, settings) };
         self.confine(&mut workload, job.spec.task.is_private());
+        workload.has_identity = job.spec.task.template.has_identity()
+            || job.started().any(|run| job.spec_of(run).task.template.has_identity());
         let mut is_incomplete = false;
         let runs = job.started().filter(|it| network(it).is_some());
         for (run, attempt) in runs.flat_map(|run| run.running.values().map(move |it| (run, it))) {
@@ -194,6 +206,9 @@ impl States<'_> {
                 workload.host_names.insert(address, name);
             }
             is_incomplete |= address.is_none();
+            if workload.has_identity && !job.spec_of(run).task.template.has_identity() {
+                workload.without_identity.extend(address);
+            }
             if job.spec_of(run).policy.is_gang {
                 workload.peers.extend(address.map(|it| (peer_name(run.number, attempt.index), it)));
             }

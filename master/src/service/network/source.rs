@@ -1,13 +1,15 @@
 //! Puts the network into the feed. An update costs what changed, and not what exists.
 
 use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use controllers::network::{changed, encryption};
 use network::feed::Table;
-use network::model::{FRAMEWORK_USERS, HOSTS, Host, MASTERS, SETTINGS, Settings, TRIAL, WORKLOADS};
+use network::model::{
+    API, FRAMEWORK_USERS, HOSTS, Host, MASTERS, SETTINGS, Settings, TRIAL, WORKLOADS,
+};
 use scheduler_core::model::{JobName, Path};
 use scheduler_core::{State, ingress};
 
@@ -131,6 +133,8 @@ fn update_hosts(master: &Master, states: States<'_>, table: &mut Table) {
     });
     replace(table, HOSTS, hosts);
     let addresses = master.addresses();
+    let api: BTreeSet<SocketAddrV4> = addresses.iter().filter_map(|it| it.parse().ok()).collect();
+    table.set(API, &api);
     let joined = &states.scheduler.platform.network.hosts;
     let others = states.cluster.agents.values().filter(|it| !joined.contains_key(&it.id));
     let all = addresses.iter().map(String::as_str).chain(others.map(|it| &*it.description.address));

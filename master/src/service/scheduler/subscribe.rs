@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use protocol::v1::scheduler::call::{Subscribe, UpdateFramework};
 use statemachine::framework::{self, Description};
-use statemachine::{FrameworkId, Session};
+use statemachine::{FrameworkId, Rejection, Session};
 
 use super::{CallError, Client, ValidCall, events};
 use crate::leader::{Caller, ReplyTo};
@@ -40,6 +40,12 @@ pub(crate) async fn subscribe(
     });
     match command {
         Ok(command) => {
+            // The state machine decides again. Only here can a standby get a status that every client retries.
+            if let Err(rejection @ Rejection::FrameworkInUse(_)) =
+                command.target(&master.committed.load().state)
+            {
+                return Err(rejection.into());
+            }
             let caller = client.caller(&command.description);
             let caller = Caller { is_proven: client.principal.is_some(), ..caller };
             let (command, reply_to) = ((command.into(), call.bytes), ReplyTo::Scheduler(session));

@@ -13,6 +13,9 @@ use statemachine::{Capabilities, Role, framework_capability};
 
 use super::decode_own;
 
+/// The failover timeout of a namespace's framework that sets none: one week, so that its tasks outlast a broken scheduler.
+const TENANT_FAILOVER_TIMEOUT_MS: u64 = 7 * 86_400_000;
+
 /// Converts a validated `FrameworkInfo`.
 pub(crate) fn read(info: &FrameworkInfo) -> Description {
     let capabilities = info
@@ -28,6 +31,8 @@ pub(crate) fn read(info: &FrameworkInfo) -> Description {
         user: String::new(),
         ..info.clone()
     };
+    let is_tenant = reported_tenant(info).is_some();
+    let default_timeout_ms = if is_tenant { TENANT_FAILOVER_TIMEOUT_MS } else { 0 };
     Description {
         principal: info.principal.as_deref().map(Into::into),
         user: info.user.as_str().into(),
@@ -35,8 +40,9 @@ pub(crate) fn read(info: &FrameworkInfo) -> Description {
         capabilities,
         checkpoint: info.checkpoint(),
         minimums: minimums(info),
-        failover_timeout_ms: milliseconds(info.failover_timeout()),
+        failover_timeout_ms: info.failover_timeout.map_or(default_timeout_ms, milliseconds),
         tenant: None,
+        name: is_tenant.then(|| info.name.as_str().into()),
         payload: payload.encode_to_vec().into(),
     }
 }
@@ -131,6 +137,23 @@ mod tests {
             (found.as_slice(), description.failover_timeout_ms),
             (roles, failover_timeout_ms)
         );
+    }
+
+    #[test]
+    fn a_framework_of_a_namespace_has_a_name_and_outlasts_its_scheduler() {
+        let mut info = FrameworkInfo { name: "dask".into(), ..FrameworkInfo::default() };
+        set_tenant(
+            &mut info,
+            &Tenant { namespace: "shop".into(), created_at: statemachine::Time(1) },
+        );
+        assert_eq!((read(&info).name, read(&info).failover_timeout_ms), (None, 0));
+        info.principal = Some(principal_of("shop"));
+        assert_eq!(
+            (read(&info).name, read(&info).failover_timeout_ms),
+            (Some("dask".into()), 604_800_000)
+        );
+        info.failover_timeout = Some(0.0);
+        assert_eq!(read(&info).failover_timeout_ms, 0);
     }
 
     #[test]

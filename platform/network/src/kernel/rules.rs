@@ -18,8 +18,10 @@ use crate::policy;
 
 /// The bit of the conntrack mark that tells the [guard](super::guard) that these rules have accepted a connection.
 pub(super) const APPROVED: &str = "0x00100000";
-/// The ports of the ingress, which every container may connect to.
-const INGRESS_PORTS: &str = "{ 80, 443 }";
+/// What a confined container reaches on the hosts: the ingress, and with an identity the masters.
+const TO_HOSTS: &str = "tcp dport { 80, 443 } goto approve
+    ip saddr @identified ip daddr . tcp dport @api goto approve
+    goto refuse";
 /// The addresses at which clouds serve a host's metadata and credentials. The second is Azure's.
 const CLOUD_SERVICES: &str = "{ 169.254.0.0/16, 168.63.129.16 }";
 
@@ -43,6 +45,8 @@ pub(super) const DECLARATIONS: &str = "
     set hairpins { type ipv4_addr . ipv4_addr; }
     set confined { type ipv4_addr; }
     set internal { type ipv4_addr; }
+    set identified { type ipv4_addr; }
+    set api { type ipv4_addr . inet_service; }
     set hosts { type ipv4_addr; }
     set peers { type ipv4_addr; }
     set avoided { type ipv4_addr; }
@@ -95,6 +99,9 @@ impl Desired<'_> {
         for address in hosts.chain(self.directory.masters.iter().copied()) {
             ruleset.add("hosts", Term::Address(address), None);
         }
+        for master in &self.directory.api {
+            ruleset.add("api", Term::Numbered(*master.ip(), master.port().into()), None);
+        }
         for peer in self.peers() {
             ruleset.add("peers", Term::Address(peer.address), None);
         }
@@ -103,6 +110,9 @@ impl Desired<'_> {
             ruleset.add("hairpins", Term::Pair(*address, *address), None);
             if workload.namespace.is_some() {
                 ruleset.add("confined", Term::Address(*address), None);
+            }
+            if workload.has_identity && !workload.without_identity.contains(address) {
+                ruleset.add("identified", Term::Address(*address), None);
             }
             if workload.is_internal {
                 ruleset.add("internal", Term::Address(*address), None);
@@ -232,8 +242,7 @@ impl Desired<'_> {
             ip saddr @internal goto refuse
             ip saddr != @confined goto approve
             meta l4proto icmp goto approve
-            tcp dport {INGRESS_PORTS} goto approve
-            goto refuse"#
+            {TO_HOSTS}"#
         );
         // A response needs no check: its client may be too new for the server's table.
         let (first, last) = (TTLS.start() - 1, TTLS.end() - 1);
@@ -263,8 +272,7 @@ impl Desired<'_> {
             ip daddr {CLOUD_SERVICES} goto refuse
             ct status dnat goto refuse
             ip daddr != @hosts goto approve
-            tcp dport {INGRESS_PORTS} goto approve
-            goto refuse"
+            {TO_HOSTS}"
         );
         [
             ("verify", verify),

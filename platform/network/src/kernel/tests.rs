@@ -250,6 +250,31 @@ fn the_policy_isolates_namespaces_segments_and_hosts() {
     }
 }
 
+#[test]
+fn only_a_container_with_an_identity_reaches_the_masters_and_only_their_api() {
+    let Some(mut cluster) = Cluster::new(false) else { return };
+    cluster.define(Workload { has_identity: true, ..workload("/shop/scheduler", Some("shop")) });
+    cluster.define(workload("/shop/web", Some("shop")));
+    let (scheduler, own) = cluster.start("/shop/scheduler", 0, "scheduler");
+    let web = cluster.start("/shop/web", 0, "web").0;
+    let hosts: Vec<_> = cluster.nodes.iter().map(|node| node.host.address).collect();
+    for node in &cluster.nodes {
+        node.namespace.serve("master");
+    }
+    for (port, expected) in [(PORT + 1, REFUSED), (PORT, Ok("master".into()))] {
+        cluster.directory.api =
+            hosts.iter().map(|host| std::net::SocketAddrV4::new(*host, port)).collect();
+        cluster.apply();
+        for host in &hosts {
+            assert_eq!(scheduler.reach(*host, PORT), expected, "{host}");
+            assert_eq!(web.reach(*host, PORT), REFUSED, "{host}");
+        }
+    }
+    cluster.service("/shop/scheduler").without_identity = vec![own];
+    cluster.apply();
+    assert_eq!(scheduler.reach(hosts[0], PORT), REFUSED);
+}
+
 /// It only reads the rules.
 #[test]
 fn the_rules_refuse_the_addresses_of_clouds_to_namespaces() {

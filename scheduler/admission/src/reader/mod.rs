@@ -149,6 +149,12 @@ impl<'a> Reader<'a> {
                 error(&format!("template/containers({index})/mounts({mount})"), &cause);
             }
         }
+        crate::identity::check(self.context, self.home.is_some(), template, &mut error);
+        if template.has_identity()
+            && let Err(cause) = require_level(self.context, "an identity")
+        {
+            error("template", &cause);
+        }
         let shares_paths = template.containers.iter().any(|it| !it.shared_paths.is_empty());
         if (shares_paths || template.group_volumes().any(|volume| volume.shared))
             && let Err(cause) = require_level(self.context, "a shared volume")

@@ -11,6 +11,7 @@ mod data;
 mod differences;
 mod failover;
 mod frameworks;
+mod identity;
 mod images;
 mod kept_copies;
 mod launch_message;

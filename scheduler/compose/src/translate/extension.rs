@@ -7,7 +7,7 @@ use super::application::Kind;
 use super::context::{Context, Draft, add, seconds};
 use crate::node::Node;
 
-const OF_SERVICES: [&str; 14] = [
+const OF_SERVICES: [&str; 15] = [
     "allow",
     "autoscale",
     "bandwidth",
@@ -15,6 +15,7 @@ const OF_SERVICES: [&str; 14] = [
     "constraints",
     "deadline",
     "failover",
+    "identity",
     "ingress",
     "job",
     "members",
@@ -23,8 +24,10 @@ const OF_SERVICES: [&str; 14] = [
     "scratch",
     "withdrawal",
 ];
-const OF_STEPS: [&str; 6] = ["bandwidth", "constraints", "deadline", "job", "priority", "scratch"];
-const OF_JOBS: [&str; 6] = ["bandwidth", "constraints", "job", "priority", "schedule", "time_zone"];
+const OF_STEPS: [&str; 7] =
+    ["bandwidth", "constraints", "deadline", "identity", "job", "priority", "scratch"];
+const OF_JOBS: [&str; 7] =
+    ["bandwidth", "constraints", "identity", "job", "priority", "schedule", "time_zone"];
 
 pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     let keys = match draft.kind {
@@ -35,6 +38,7 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     let Some(extension) = context.extension(draft.node, keys) else { return };
     let own = Some(extension);
     context.flag(own, "job");
+    draft.container.identity = context.flag(own, "identity").unwrap_or(false);
     let priority = context.setting(own, ("priority", "a whole number"), |text| text.parse().ok());
     let canaries = context.setting(own, ("canaries", "a whole number"), |text| text.parse().ok());
     draft.service.placement.priority = priority.unwrap_or(0);

@@ -98,6 +98,7 @@ fn mask_container(container: &mut Container) {
         linux: _,
         expands_hostname: _,
         prints_digest: _,
+        identity: _,
         required_paths: _,
         shared_paths: _,
     } = container;

@@ -28,6 +28,8 @@ pub enum Requirement {
     Confinement,
     /// Secrets and files with an owner.
     Owners,
+    /// The renewal of an identity's token, and its path to the masters.
+    Identity,
     /// Something that a Mesolith agent can deny.
     Permission(Permission),
 }
@@ -50,6 +52,7 @@ impl Requirement {
             (Self::Hooks, spec.template.has_hooks_or_joins()),
             (Self::Lease, spec.lifecycle.failover.is_some()),
             (Self::Confinement, spec.is_confined),
+            (Self::Identity, spec.template.has_identity()),
             (Self::Owners, any(|it| it.mounts.iter().any(|mount| mount.owner.is_some()))),
         ];
         let features = all.into_iter().filter_map(|(it, is_needed)| is_needed.then_some(it));
@@ -67,7 +70,7 @@ impl Requirement {
         if self == Self::Hooks {
             return permissions::policy(agent).reads_launch_message();
         }
-        if self == Self::Owners {
+        if matches!(self, Self::Owners | Self::Identity) {
             return permissions::policy(agent).sets_owners();
         }
         !description.is_apache_mesos()
@@ -114,6 +117,7 @@ impl fmt::Display for Requirement {
             Self::IdlePriority => f.write_str("running Apache Mesos without preemptible jobs"),
             Self::Lease => f.write_str("running Apache Mesos without failover"),
             Self::Confinement => f.write_str("running Apache Mesos without confinement"),
+            Self::Identity => f.write_str("running a version without identities"),
             Self::Owners => f.write_str("running a version without owners of secrets and files"),
             Self::Permission(permission) => f.write_str(&permissions::denial(*permission)),
         }

@@ -15,6 +15,7 @@ mod exits;
 mod handover;
 mod health;
 mod homes;
+pub mod identity;
 mod images;
 pub(crate) mod monitor;
 pub(crate) mod moves;

@@ -16,6 +16,7 @@ use super::units::{Amount, Seconds, is_default};
 /// One task.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent setting")]
 pub struct Container {
     /// Required in a pod, and not allowed otherwise.
     #[serde(skip_serializing_if = "is_default")]
@@ -76,6 +77,9 @@ pub struct Container {
     /// Prints the digest of its image, if that has one, and runs no command. Requires a job with the runtime `docker`.
     #[serde(skip_serializing_if = "is_default")]
     pub prints_digest: bool,
+    /// Gives it a short-lived token with which it can run and read the frameworks of its namespace, and a path to the masters.
+    #[serde(skip_serializing_if = "is_default")]
+    pub identity: bool,
 }
 
 /// What a container or a check executes.

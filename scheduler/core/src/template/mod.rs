@@ -88,6 +88,11 @@ impl Template {
         self.containers.is_empty()
     }
 
+    /// Returns whether any container has an [identity](Container::identity).
+    pub fn has_identity(&self) -> bool {
+        self.containers.iter().any(|container| container.identity)
+    }
+
     /// Iterates over all ports, each with the position of its container.
     pub fn ports(&self) -> impl Iterator<Item = (usize, &Port)> {
         let containers = self.containers.iter().enumerate();

@@ -37,6 +37,7 @@ impl Wire for PlainWire {
             minimums: std::collections::BTreeMap::new(),
             failover_timeout_ms: 604_800_000,
             tenant: None,
+            name: None,
             payload: Bytes::new(),
         }
     }

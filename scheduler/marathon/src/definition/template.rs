@@ -73,6 +73,7 @@ fn container(shape: &Shape<'_>, task: &Value, network: &Network) -> Container {
         pre_stop: Vec::new(),
         expands_hostname: false,
         prints_digest: false,
+        identity: false,
         required_paths: Vec::new(),
         shared_paths: Vec::new(),
         tty: task["tty"].flag(),

@@ -1,5 +1,6 @@
 //! Commands that subscribe, update and remove frameworks.
 
+mod by_name;
 pub(crate) mod disconnect;
 pub(crate) mod remove;
 pub(crate) mod revive;

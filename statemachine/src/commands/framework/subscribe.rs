@@ -37,11 +37,9 @@ impl Decide for Subscribe {
     fn decide(&self, draft: &mut Draft<'_>) -> Result<Reply, Rejection> {
         super::tenancy::check_subscription(draft.state(), self)?;
         check_description(&self.description, draft.context())?;
-        let state = draft.state();
-        let known = self.wire_id.as_ref().and_then(|wire_id| state.framework_ids.get(wire_id));
-        match known.copied() {
+        match self.target(draft.state())? {
             Some(id) => self.resubscribe(id, draft),
-            None => super::tenancy::check_capacity(state, &self.description)
+            None => super::tenancy::check_capacity(draft.state(), &self.description)
                 .map(|()| self.subscribe(draft)),
         }
     }

@@ -54,10 +54,12 @@ impl Decide for Update {
     }
 }
 
-/// Rejects a change of the principal, user or checkpoint flag.
+/// Rejects a change of the principal, user or checkpoint flag, or of the name in a namespace.
 fn check_unchanged(before: &Description, after: &Description) -> Result<(), Rejection> {
     let reason = if before.principal != after.principal || before.tenant != after.tenant {
         "Changing framework's principal is not allowed.".to_owned()
+    } else if let Some(name) = before.name.as_ref().filter(|_| before.name != after.name) {
+        unsupported("name", name, after.name.as_deref().unwrap_or_default())
     } else if before.user != after.user {
         unsupported("user", &before.user, &after.user)
     } else if before.checkpoint != after.checkpoint {

@@ -109,6 +109,9 @@ pub struct Description {
     /// The namespace that it belongs to. That never changes.
     #[serde(rename = "t", default, skip_serializing_if = "Option::is_none")]
     pub tenant: Option<Tenant>,
+    /// The name by which its namespace finds it again. Only a framework with a [tenant](Self::tenant) has one.
+    #[serde(rename = "n", default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<Arc<str>>,
 }
 
 impl Description {

@@ -20,7 +20,7 @@ use crate::container::Container;
 use crate::container::settings::Source;
 use crate::isolators::Isolator;
 use crate::isolators::filesystem::linux::MountTarget;
-use crate::storage::{sandbox, tree};
+use crate::storage::{identity, sandbox, tree};
 
 /// The mode of a secret that the task or a resolver provides.
 const RESOLVED_MODE: u32 = 0o400;
@@ -75,6 +75,11 @@ impl SecretVolumes {
                     write_file(&path, &file.bytes, file.mode, owner)?;
                 }
             }
+        }
+        if let Some(task) =
+            container.task.as_ref().filter(|_| container.message.identity == Some(number))
+        {
+            identity::register(task, &path)?;
         }
         if let Some(requested) = container.message.owners.get(&number) {
             change_owner(&path, *requested, spec)?;

@@ -1,4 +1,4 @@
-//! The flags `--secret`, `--file` and `--mount` of `service run` and `job run`.
+//! The flags `--secret`, `--file`, `--mount` and `--identity` of `service run` and `job run`.
 
 use std::path::Path;
 
@@ -25,6 +25,10 @@ pub(crate) struct ContentFlags {
     /// to it. Members need `namespace share`
     #[arg(long, value_name = "DIRECTORY[:PATH][:ro|:shared]", value_parser = host_mount)]
     mount: Vec<HostMount>,
+
+    /// Give the container a short-lived token with which it can run the frameworks of its namespace, and a path to the masters
+    #[arg(long)]
+    identity: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -39,6 +43,7 @@ impl ContentFlags {
     pub(crate) fn add_to(&self, template: &mut Template) -> anyhow::Result<Files> {
         let mut files = Files::default();
         let Some(container) = template.containers.first_mut() else { return Ok(files) };
+        container.identity |= self.identity;
         for (place, name) in &self.secret {
             if place.contains('/') {
                 let (path, source) =
