@@ -2,6 +2,7 @@
 
 mod exposure;
 mod held;
+mod library;
 mod local;
 mod replay;
 mod support;

@@ -1,9 +1,8 @@
-//! `libmesos.so`: the native methods of the Mesos Java API, implemented on the v1 HTTP API.
+//! `libmesos.so`: the native methods of the Mesos Java API, implemented on `mesolith-framework`.
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `runtime` | the I/O thread, logging, environment variables and the driver life cycle |
-//! | `transport` | HTTP, TLS, event streams and ordered delivery of calls |
+//! | `runtime` | the I/O thread, logging and the driver life cycle |
 //! | `scheduler`, `executor` | sessions that survive a leader change or an agent restart |
 //! | `state` | the storage behind `ZooKeeperState` |
 //! | `java` | the JNI entry points and callbacks; no other module uses the JVM |
@@ -13,4 +12,3 @@ mod java;
 mod runtime;
 mod scheduler;
 mod state;
-mod transport;

@@ -11,7 +11,7 @@ use cli_client::exit;
 use cli_client::interrupt::Interrupts;
 use cli_client::say::say;
 use cli_client::verbs::block_on;
-use identity::contexts::Contexts;
+use contexts::Contexts;
 use protocol_server::exposure::ExposureFlags;
 use tempfile::TempDir;
 

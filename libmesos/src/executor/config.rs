@@ -5,12 +5,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use http::HeaderMap;
-use http::header::AUTHORIZATION;
+use mesolith_framework::env::{self, Setting};
+use mesolith_framework::transport::client::Endpoint;
+use mesolith_framework::transport::tls::Tls;
 use protocol::v1::executor::Call;
-
-use crate::runtime::env;
-use crate::transport::client::Endpoint;
-use crate::transport::tls::Tls;
 
 const DEFAULT_RECOVERY_TIMEOUT: Duration = Duration::from_mins(15);
 const DEFAULT_GRACE_PERIOD: Duration = Duration::from_secs(5);
@@ -34,16 +32,13 @@ impl Config {
         // Wrapper scripts for v0 executors may forward only the v0 variable.
         let from_pid = env::text("MESOS_SLAVE_PID")
             .and_then(|pid| pid.split_once('@').map(|(_, address)| address.to_owned()));
-        let mut headers = HeaderMap::new();
-        if let Some(token) = env::text("MESOS_EXECUTOR_AUTHENTICATION_TOKEN") {
-            headers.insert(AUTHORIZATION, format!("Bearer {token}").try_into()?);
-        }
         Ok(Self {
             agent: Endpoint {
                 address: required("MESOS_AGENT_ENDPOINT").or_else(|error| from_pid.ok_or(error))?,
                 socket: env::text("MESOS_DOMAIN_SOCKET").filter(|path| Path::new(path).exists()),
-                path: "/api/v1/executor",
-                headers,
+                path: "/api/v1/executor".into(),
+                headers: HeaderMap::new(),
+                token: env::text("MESOS_EXECUTOR_AUTHENTICATION_TOKEN").map(Setting::Value),
                 tls: Tls::from_env()?,
             },
             framework_id: required("MESOS_FRAMEWORK_ID")?,

@@ -11,16 +11,6 @@ use protocol::v1::task_status::Source;
 pub(crate) use config::Config;
 pub(crate) use session::run;
 
-use crate::runtime;
-use crate::transport::outbox::ApiCall;
-
-impl ApiCall for Call {
-    /// The agent recognizes a repeated update by its UUID.
-    fn is_idempotent(&self) -> bool {
-        self.r#type() != Type::Message
-    }
-}
-
 fn call_of(kind: Type) -> Call {
     Call { r#type: Some(kind.into()), ..Call::default() }
 }
@@ -28,7 +18,7 @@ fn call_of(kind: Type) -> Call {
 /// Builds an UPDATE call, with the fields that v0 executors leave to the driver.
 pub(crate) fn update(mut status: TaskStatus) -> Call {
     status.uuid = Some(uuid::Uuid::new_v4().as_bytes().to_vec());
-    status.timestamp = Some(runtime::timestamp());
+    status.timestamp = Some(mesolith_framework::transport::timestamp());
     status.source = Some(Source::Executor.into());
     Call { update: Some(call::Update { status }), ..call_of(Type::Update) }
 }

@@ -5,6 +5,10 @@ use std::sync::mpsc::Sender;
 use std::time::Duration;
 
 use http::StatusCode;
+use mesolith_framework::transport::client::Rejection;
+use mesolith_framework::transport::outbox::{CALLS_MAX, Outbox};
+use mesolith_framework::transport::stream::{self, Progress, Subscription};
+use mesolith_framework::transport::{Backoff, expiry};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use prost::Message;
@@ -15,12 +19,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{Config, call_of};
 use crate::runtime::exit::FLUSH_TIMEOUT;
-use crate::runtime::expiry;
 use crate::runtime::lifecycle::{Command, Commands};
-use crate::transport::Backoff;
-use crate::transport::client::Rejection;
-use crate::transport::outbox::{CALLS_MAX, Outbox};
-use crate::transport::stream::{self, Progress, Subscription};
 
 /// A restarted agent waits only two seconds for its executors by default.
 const RETRY_INTERVAL_MAX: Duration = Duration::from_millis(200);
@@ -43,7 +42,7 @@ struct Session {
 pub(crate) async fn run(config: Config, mut commands: Commands<Call>, events: Sender<Event>) {
     let mut session = Session {
         subscription: connect(&config, Vec::new(), Duration::ZERO),
-        backoff: Backoff::new(),
+        backoff: Backoff::default(),
         recovery_deadline: Instant::now().checked_add(config.recovery_timeout),
         config,
         events,
@@ -102,7 +101,7 @@ impl Session {
                     tracing::info!("lost the agent; waiting for it to restart: {error:#}");
                     self.recovery_deadline =
                         Instant::now().checked_add(self.config.recovery_timeout);
-                    self.backoff = Backoff::new();
+                    self.backoff = Backoff::default();
                     self.outbox.pause();
                 }
                 let delay = self.backoff.next(&error).min(RETRY_INTERVAL_MAX);

@@ -6,13 +6,14 @@ use std::sync::mpsc::Sender;
 use anyhow::Result;
 use jni::JNIEnv;
 use jni::objects::JObject;
+use mesolith_framework::calls;
 use protocol::v1::scheduler::Event;
 use protocol::v1::scheduler::event::Type;
 
 use super::callbacks::Interface;
 use super::convert::{Argument, optional_field};
 use super::driver;
-use crate::scheduler::{Notice, calls};
+use crate::scheduler::Notice;
 
 pub(super) const SCHEDULER: Interface =
     Interface { field: "scheduler", class: "Scheduler", driver_class: "SchedulerDriver" };

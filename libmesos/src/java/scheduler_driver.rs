@@ -6,6 +6,7 @@ use anyhow::{Context, Result, ensure};
 use jni::JNIEnv;
 use jni::objects::{JByteArray, JObject};
 use jni::sys::{jboolean, jobject};
+use mesolith_framework::calls;
 use protocol::v1::TaskStatus;
 use protocol::v1::offer::Operation;
 use protocol::v1::scheduler::call::{self, Type};
@@ -16,7 +17,7 @@ use super::driver::{self, DRIVER};
 use super::scheduler_callbacks::{self, SCHEDULER, acknowledges_implicitly};
 use crate::runtime;
 use crate::runtime::lifecycle::{Commands, Driver};
-use crate::scheduler::{self, Config, calls};
+use crate::scheduler;
 
 native!("MesosSchedulerDriver_initialize", |env, this| {
     DRIVER.set(env, this, Arc::new(Driver::<Call>::new()))
@@ -43,7 +44,7 @@ native!("MesosSchedulerDriver_join", |env, this| -> jobject {
 
 fn launch(env: &mut JNIEnv<'_>, this: &JObject<'_>, commands: Commands<Call>) -> Result<()> {
     let credential = message_field(env, this, "credential", "Protos$Credential")?;
-    let config = Config::new(&string_field(env, this, "master")?, credential)?;
+    let config = scheduler::config(&string_field(env, this, "master")?, credential)?;
     let framework = message_field(env, this, "framework", "Protos$FrameworkInfo")?;
     let subscribe = call::Subscribe {
         framework_info: calls::with_defaults(framework.context("the FrameworkInfo is null")?),
@@ -117,10 +118,7 @@ call!("declineOffer", |env, offer, filters| {
     calls::decline(vec![message(env, &offer)?], message(env, &filters)?)
 });
 
-call!("killTask", |env, task| {
-    let kill = Some(call::Kill { task_id: message(env, &task)?, ..call::Kill::default() });
-    Call { kill, ..calls::of(Type::Kill) }
-});
+call!("killTask", |env, task| calls::kill(message(env, &task)?));
 
 call!("reviveOffers__", |env| calls::of(Type::Revive));
 
@@ -162,8 +160,7 @@ call!("sendFrameworkMessage", |env, executor, agent, data| {
 call!("reconcileTasks", |env, statuses| {
     let task =
         |it: TaskStatus| call::reconcile::Task { task_id: it.task_id, agent_id: it.agent_id };
-    let tasks = collection(env, &statuses, message)?.into_iter().map(task).collect();
-    Call { reconcile: Some(call::Reconcile { tasks }), ..calls::of(Type::Reconcile) }
+    calls::reconcile(collection(env, &statuses, message)?.into_iter().map(task).collect())
 });
 
 call!("updateFramework", |env, framework, roles| update_framework(env, &framework, &roles, None)?);

@@ -1,10 +1,11 @@
 //! `V1Mesos` and `V0Mesos`, which expose v1 calls and events. Both use the v1 HTTP API.
 
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use jni::JNIEnv;
 use jni::objects::JObject;
+use mesolith_framework::calls;
 use prost::Message;
 use protocol::v1::FrameworkInfo;
 use protocol::v1::scheduler::Call;
@@ -15,7 +16,7 @@ use super::exception::exception;
 use super::handles::Field;
 use crate::runtime;
 use crate::runtime::lifecycle::{Command, Driver};
-use crate::scheduler::{self, Config, Notice, calls};
+use crate::scheduler::{self, Notice};
 
 const MESOS: Field = Field("__mesos");
 const SCHEDULER: Interface = Interface {
@@ -32,7 +33,7 @@ native!("v1_scheduler_V1Mesos_send", |env, this, call: JObject<'_>| { send(env, 
 
 native!("v1_scheduler_V1Mesos_reconnect", |env, this| {
     // This ends the current session without waiting for it; the next one follows automatically.
-    MESOS.get::<Driver<Call>>(env, this)?.command(Command::Stop(mpsc::channel().0));
+    MESOS.get::<Driver<Call>>(env, this)?.command(Command::Stop(Box::new(())));
     Ok(())
 });
 
@@ -51,7 +52,7 @@ fn initialize(
     framework: Option<FrameworkInfo>,
 ) -> Result<()> {
     let credential = message_field(env, this, "credential", "v1/Protos$Credential")?;
-    let config = Config::new(&string_field(env, this, "master")?, credential)
+    let config = scheduler::config(&string_field(env, this, "master")?, credential)
         .map_err(|error| exception("java/lang/IllegalArgumentException", format!("{error:#}")))?;
     let driver = Arc::new(Driver::<Call>::new());
     let commands = driver.start().context("the driver has already started")?;

@@ -2,9 +2,11 @@
 
 use std::sync::{Condvar, Mutex, PoisonError, mpsc as blocking};
 
-use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use mesolith_framework::transport::outbox::Undelivered;
+pub(crate) use mesolith_framework::transport::outbox::{Command, Commands};
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
-use super::exit::{ExitGuard, FLUSH_TIMEOUT};
+use super::exit::{self, FLUSH_TIMEOUT};
 use super::lock;
 
 /// `org.apache.mesos.Protos.Status`.
@@ -16,18 +18,6 @@ pub(crate) enum Status {
     Stopped,
 }
 
-/// A request from a driver to its session.
-pub(crate) enum Command<C> {
-    Send(Box<C>, ExitGuard),
-    Abort,
-    /// Delivers the queued calls and ends the session.
-    Stop(StopGuard),
-}
-
-/// `stop()` returns when the session drops this.
-pub(crate) type StopGuard = blocking::Sender<()>;
-pub(crate) type Commands<C> = UnboundedReceiver<Command<C>>;
-
 /// The native state of a driver that sends calls of type `C`.
 pub(crate) struct Driver<C> {
     status: Mutex<Status>,
@@ -38,6 +28,7 @@ pub(crate) struct Driver<C> {
 
 impl<C> Driver<C> {
     pub(crate) fn new() -> Self {
+        exit::delay();
         let (commands, receiver) = unbounded_channel();
         Self {
             status: Mutex::new(Status::NotStarted),
@@ -60,7 +51,7 @@ impl<C> Driver<C> {
     pub(crate) fn send(&self, call: C) -> Status {
         let status = lock(&self.status);
         if *status == Status::Running {
-            self.command(Command::Send(Box::new(call), ExitGuard::new()));
+            self.command(Command::Send(Box::new(call), Undelivered::default()));
         }
         *status
     }
@@ -85,10 +76,10 @@ impl<C> Driver<C> {
         };
         *status = Status::Stopped;
         if let Some(call) = last_call {
-            self.command(Command::Send(Box::new(call), ExitGuard::new()));
+            self.command(Command::Send(Box::new(call), Undelivered::default()));
         }
-        let (guard, flushed) = blocking::channel();
-        self.command(Command::Stop(guard));
+        let (guard, flushed) = blocking::channel::<()>();
+        self.command(Command::Stop(Box::new(guard)));
         drop(status);
         let _ = flushed.recv_timeout(FLUSH_TIMEOUT);
         self.changed.notify_all();

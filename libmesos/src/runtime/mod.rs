@@ -1,14 +1,13 @@
 //! Process-wide services. All network I/O runs on one thread, which never calls Java.
 
-pub(crate) mod env;
 pub(crate) mod exit;
 pub(crate) mod lifecycle;
 
 use std::io;
 use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Result, anyhow};
+use mesolith_framework::env;
 use tokio::runtime::{Builder, Runtime};
 use tracing::Level;
 use tracing_subscriber::filter::Targets;
@@ -30,7 +29,8 @@ pub(crate) fn init_logging() {
         Some(level) if level.eq_ignore_ascii_case("warning") => Level::WARN,
         level => level.and_then(|level| level.parse().ok()).unwrap_or(Level::INFO),
     };
-    let targets = Targets::new().with_targets([("mesos", level), ("zookeeper::", level)]);
+    let targets = Targets::new()
+        .with_targets(["mesos", "mesolith_framework", "zookeeper::"].map(|it| (it, level)));
     let layer = tracing_subscriber::fmt::layer().with_writer(io::stderr).with_ansi(false);
     // This fails only if the library is loaded again, and then logging already works.
     let _ = tracing_subscriber::registry().with(layer.with_filter(targets)).try_init();
@@ -39,17 +39,4 @@ pub(crate) fn init_logging() {
 /// Locks a mutex even after a panic, which has already been reported as a Java exception.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Returns the current time as in `TaskStatus.timestamp`.
-pub(crate) fn timestamp() -> f64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64()
-}
-
-/// Sleeps until `deadline`, or forever if there is none.
-pub(crate) async fn expiry(deadline: Option<tokio::time::Instant>) {
-    match deadline {
-        Some(deadline) => tokio::time::sleep_until(deadline).await,
-        None => std::future::pending().await,
-    }
 }

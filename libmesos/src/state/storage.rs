@@ -9,7 +9,7 @@ use zookeeper::Ensemble;
 use zookeeper_client::{Client, CreateMode, Error};
 
 use super::{Entry, Operation, Outcome, Promise, Value};
-use crate::transport::Backoff;
+use mesolith_framework::transport::Backoff;
 
 /// ZooKeeper closes the connection on a request of 1 MiB. This leaves room for the request header and the ACL.
 const PAYLOAD_BYTES_MAX: usize = (1 << 20) - 128;
@@ -43,7 +43,7 @@ impl Storage {
         };
         let new_version = uuid::Uuid::new_v4().as_bytes().to_vec();
         let mut attempt = Attempt { new_version, sent_delete: false };
-        let mut backoff = Backoff::new();
+        let mut backoff = Backoff::default();
         while !promise.is_cancelled() {
             let error = match self.try_once(operation, &path, &mut attempt).await {
                 Ok(value) => return Outcome::Ready(value),

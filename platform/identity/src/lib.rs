@@ -6,11 +6,9 @@
 //! - [`session`]: how a browser keeps a token.
 //! - [`api`]: the bodies of `/api/auth`, which the master and its clients share.
 //! - [`oidc`]: the master's client of an OIDC provider.
-//! - [`contexts`]: the file in which the CLI keeps its clusters and tokens.
 #![forbid(unsafe_code)]
 
 pub mod api;
-pub mod contexts;
 pub mod oidc;
 pub mod session;
 pub mod token;

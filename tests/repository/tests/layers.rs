@@ -18,6 +18,7 @@ const LAYERS: &[(&str, &str)] = &[
         "allocator huge_pages lease output_archive cgroups container executable memory_directory runtime_directory channel \
          progress_file inherited counters meter recording results values switchboard slot exec_in_container fork_server supervisor entry",
     ),
+    ("common/framework", "env transport config calls resources session driver scheduler"),
     ("common/samples", "api recommendation frame table segments store"),
     ("statemachine", "types model allocator events commands codec invariants api"),
     (
@@ -50,7 +51,7 @@ const LAYERS: &[(&str, &str)] = &[
         "password config requests report statistics api certificates acme proxy process",
     ),
     ("journal", "runtime types storage reader raft service"),
-    ("libmesos", "runtime transport state executor scheduler java"),
+    ("libmesos", "runtime state executor scheduler java"),
     ("master", "config auth telemetry wire views quorum leader sessions service frontends run"),
 ];
 

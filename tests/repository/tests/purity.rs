@@ -110,6 +110,7 @@ fn the_agent_core_and_the_controllers_have_no_io_clock_or_randomness() {
 #[test]
 fn client_libraries_depend_only_on_the_protocol() {
     check("zookeeper", &crates_except(&["protocol"]));
+    check("mesolith-framework", &crates_except(&["protocol"]));
     check("libmesos", &crates_except(&["protocol"]));
     check("dns", &crates_except(&["protocol"]));
 }

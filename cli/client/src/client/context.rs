@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use identity::contexts::{self, Context, Contexts};
+use contexts::{Context, Contexts};
 use protocol::tls::{Authorities, Trust};
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;

@@ -34,7 +34,7 @@ pub(super) const IDEMPOTENCY_KEY: &str = "idempotency-key";
 /// A client that sends each request to the leading master.
 #[derive(Clone, Debug)]
 pub struct Leader {
-    sources: Vec<MasterSource>,
+    pub(super) sources: Vec<MasterSource>,
     retry_timeout: Option<Duration>,
     election_timeout: Duration,
     /// Whether any master may serve reads.

@@ -1,6 +1,6 @@
 //! Keeps the masters and the CA of a context current.
 
-use identity::contexts::Context;
+use contexts::Context;
 use pki::api::Cluster;
 
 use super::context::{self, REFRESH_TIMEOUT};

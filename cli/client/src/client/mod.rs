@@ -41,7 +41,6 @@ pub(crate) use context::{
 };
 pub use daemon_flags::{FlagsError, read_flags};
 pub(crate) use download::Download;
-pub(crate) use events::{EventStream, StreamError};
 pub(crate) use files::{read_ca, read_pem, read_small, read_token};
 pub(crate) use leader::LOGIN_HINT;
 pub use leader::Leader;
@@ -54,7 +53,6 @@ pub use relay::listen_address;
 pub(crate) use relay::{AgentRoute, AgentTarget, RouteError};
 pub(crate) use sandbox::Sandbox;
 pub(crate) use sandbox_location::OutputError;
-pub(crate) use scheduler::Subscription;
 pub use source::MasterSource;
 pub use takeover::TakeoverStatus;
 pub(crate) use tasks::common_prefix;

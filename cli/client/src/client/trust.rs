@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 use anyhow::Context as _;
 use clap::error::ErrorKind;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
-use identity::contexts::Context;
+use contexts::Context;
 use identity::token::Bearer;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use platform_state::audit::TEXT_CHARS_MAX;

@@ -1,22 +1,19 @@
-//! The framework flags and scheduler calls of `mesolith execute`.
+//! The framework flags of `mesolith execute`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
+use mesolith_framework::calls;
+use mesolith_framework::resources::{has_revocable, volume_id};
 use protocol::duration_text;
-use protocol::v1::framework_info::{Capability, capability};
-use protocol::v1::offer::Operation;
-use protocol::v1::scheduler::{Call, call};
-use protocol::v1::{Filters, FrameworkInfo, OfferId, TaskId, TaskStatus};
+use protocol::v1::FrameworkInfo;
+use protocol::v1::framework_info::capability;
 
 use super::job::Job;
-use super::offers::{has_revocable, volume_id};
 
 /// How long the task outlives this client if it dies without a teardown, and how long a new leader waits for it.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(30);
-/// The offer filter for unneeded offers.
-const REFUSE_SECONDS: f64 = 5.0;
 
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "Framework")]
@@ -58,7 +55,7 @@ pub(super) struct FrameworkFlags {
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     partition_aware: Option<bool>,
 
-    /// Accepted for compatibility; calls are always sent as JSON
+    /// Accepted for compatibility; calls are always sent as protobuf
     #[arg(long = "content-type", value_name = "TYPE", value_parser = ["json", "protobuf"])]
     _content_type: Option<String>,
 }
@@ -95,10 +92,7 @@ impl FrameworkFlags {
             failover_timeout: Some(FAILOVER_TIMEOUT.as_secs_f64()),
             checkpoint: self.checkpoint.or(Some(true)),
             roles: vec![self.role.clone().unwrap_or_else(|| "*".into())],
-            capabilities: kinds
-                .into_iter()
-                .map(|it| Capability { r#type: Some(it.into()) })
-                .collect(),
+            capabilities: calls::capabilities(kinds),
             ..FrameworkInfo::default()
         }
     }
@@ -106,50 +100,4 @@ impl FrameworkFlags {
 
 fn capability(name: &str) -> Result<capability::Type, &'static str> {
     capability::Type::from_str_name(name.trim()).ok_or("unknown framework capability")
-}
-
-pub(super) fn kill(task_id: &TaskId) -> Call {
-    let kill = call::Kill { task_id: task_id.clone(), ..call::Kill::default() };
-    Call { kill: Some(kill), ..of(call::Type::Kill) }
-}
-
-pub(super) fn launch(offer_ids: Vec<OfferId>, operation: Operation) -> Call {
-    let accept = call::Accept {
-        offer_ids,
-        operations: vec![operation],
-        filters: Some(Filters { refuse_seconds: Some(REFUSE_SECONDS) }),
-    };
-    Call { accept: Some(accept), ..of(call::Type::Accept) }
-}
-
-pub(super) fn decline(offer_ids: Vec<OfferId>) -> Call {
-    let filters = Some(Filters { refuse_seconds: Some(REFUSE_SECONDS) });
-    Call { decline: Some(call::Decline { offer_ids, filters }), ..of(call::Type::Decline) }
-}
-
-pub(super) fn suppress() -> Call {
-    of(call::Type::Suppress)
-}
-
-/// Builds the acknowledgement of an update, or returns `None` for a master-generated one, which needs none.
-pub(super) fn acknowledge(status: &TaskStatus) -> Option<Call> {
-    let acknowledge = call::Acknowledge {
-        agent_id: status.agent_id.clone()?,
-        task_id: status.task_id.clone(),
-        uuid: status.uuid.clone()?,
-    };
-    Some(Call { acknowledge: Some(acknowledge), ..of(call::Type::Acknowledge) })
-}
-
-pub(super) fn reconcile(task_id: &TaskId) -> Call {
-    let task = call::reconcile::Task { task_id: task_id.clone(), agent_id: None };
-    Call { reconcile: Some(call::Reconcile { tasks: vec![task] }), ..of(call::Type::Reconcile) }
-}
-
-pub(super) fn teardown() -> Call {
-    of(call::Type::Teardown)
-}
-
-fn of(kind: call::Type) -> Call {
-    Call { r#type: Some(kind.into()), ..Call::default() }
 }

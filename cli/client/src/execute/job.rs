@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use mesolith_framework::take;
 use protocol::resource;
 use protocol::v1::offer::{Operation, operation};
 use protocol::v1::{
@@ -9,7 +10,7 @@ use protocol::v1::{
 };
 use serde_json::{Value, json};
 
-use super::{container, input, offers};
+use super::{container, input};
 
 /// The id of a task group's executor.
 pub(super) const EXECUTOR_ID: &str = "default-executor";
@@ -72,11 +73,11 @@ impl Job {
         let mut pool = offer.resources.clone();
         for task in &mut tasks {
             task.agent_id = offer.agent_id.clone();
-            task.resources = offers::take(&mut pool, &task.resources)?;
+            task.resources = take(&mut pool, &task.resources)?;
         }
         for executor in tasks.iter_mut().flat_map(|task| &mut task.executor).chain(&mut executor) {
             executor.framework_id.clone_from(&framework.id);
-            executor.resources = offers::take(&mut pool, &executor.resources)?;
+            executor.resources = take(&mut pool, &executor.resources)?;
         }
         let mut launch = Operation::default();
         if let Some(executor) = executor {

@@ -5,7 +5,6 @@ pub(crate) mod exit_status;
 mod framework;
 mod input;
 mod job;
-mod offers;
 mod package;
 mod runner;
 mod waiting;

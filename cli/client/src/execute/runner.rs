@@ -5,31 +5,35 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use mesolith_framework::calls;
+use mesolith_framework::driver::Connection;
+use mesolith_framework::resources::{combine, has_revocable};
+use mesolith_framework::session::Notice;
+use mesolith_framework::transport::expiry;
+use protocol::v1::scheduler::call::reconcile;
 use protocol::v1::scheduler::{Call, Event, event};
 use protocol::v1::task_status::Reason;
-use protocol::v1::{FrameworkInfo, Offer, OfferId, TaskId, TaskState, TaskStatus};
+use protocol::v1::{Filters, FrameworkInfo, Offer, OfferId, TaskId, TaskState, TaskStatus};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use super::exit_status;
 use super::job::{EXECUTOR_ID, Job};
-use super::offers::{combine, has_revocable};
 use super::waiting::WaitReporter;
 use super::work::Work;
-use super::{exit_status, framework};
-use crate::client::{
-    Address, AgentTarget, EventStream, Leader, OutputError, Sandbox, StreamError, Subscription,
-    set_credential,
-};
+use crate::client::{Address, AgentTarget, Leader, OutputError, Sandbox, set_credential};
 use crate::exit;
 use crate::interrupt::Interrupts;
 use crate::say::say;
 
 /// How long to search for a leader after losing one.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long to wait for the response to TEARDOWN. Without one, the failover timeout removes the framework.
+const TEARDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval between polls of the task's output.
 const OUTPUT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long an interrupted client waits for the task's remaining output. Its agent may be gone.
 const LAST_OUTPUT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Interval between KILL calls, which a failover can lose.
+/// Interval between KILL calls, which an unreachable agent can miss.
 const KILL_RETRY: Duration = Duration::from_secs(10);
 /// How long a revocable offer waits for its agent's other resources. It exceeds the filter of a declined offer.
 const KEEP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -38,8 +42,8 @@ const KEEP_TIMEOUT: Duration = Duration::from_secs(10);
 enum Phase {
     /// No offer was large enough yet.
     Waiting,
-    /// The launch was sent, but the master may not have received it.
-    Requested(Address),
+    /// The leader changed before the first update, so the launch's offers may have become invalid.
+    Unconfirmed(Address),
     /// It was launched on the agent with this address.
     Launched(Address),
 }
@@ -47,9 +51,11 @@ enum Phase {
 struct Runner<'a> {
     work: &'a Work,
     leader: Leader,
+    connection: Connection,
     job: Job,
     info: FrameworkInfo,
     phase: Phase,
+    has_update: bool,
     /// The output of each task, by id.
     sandboxes: BTreeMap<String, Sandbox>,
     /// Terminal updates, in order of arrival.
@@ -58,16 +64,10 @@ struct Runner<'a> {
     /// Revocable offers that are insufficient alone. The master offers the other resources separately.
     kept: Vec<Offer>,
     kept_deadline: Option<Instant>,
+    /// Set until the first subscription.
+    subscribe_deadline: Option<Instant>,
     offer_deadline: Option<Instant>,
     kill_deadline: Option<Instant>,
-}
-
-/// Why a subscription ended.
-enum End {
-    /// All tasks have terminated, or the offer timeout has expired.
-    Done,
-    /// The stream broke, so the client resubscribes.
-    Stream(StreamError),
 }
 
 /// Runs a command as a task, copies its output, and returns its exit code.
@@ -77,13 +77,26 @@ pub async fn run(leader: Leader, work: &Work, command: &[String]) -> anyhow::Res
         set_credential(principal, secret)?;
     }
     let job = work.job(command)?;
+    let mut interrupts = Interrupts::new()?;
+    let config = tokio::select! {
+        config = Box::pin(leader.framework_config(LEADER_TIMEOUT)) => config?,
+        signal = interrupts.next() => return Ok((exit::SIGNALLED + signal).into()),
+    };
+    let mut info = flags.info(work.name.as_deref(), &job);
+    if config.endpoint.headers.contains_key(http::header::AUTHORIZATION) {
+        // The principal may be a member of a namespace, whose frameworks need distinct names.
+        info.name = format!("{} {:08x}", info.name, rand::random::<u32>());
+    }
     let mut runner = Box::new(Runner {
         work,
         leader,
-        info: flags.info(work.name.as_deref(), &job),
+        connection: Connection::open(&config, info.clone()),
+        info,
         reporter: WaitReporter::new(job.quantities()),
         job,
         phase: Phase::Waiting,
+        has_update: false,
+        subscribe_deadline: from_now(Some(LEADER_TIMEOUT)),
         sandboxes: BTreeMap::new(),
         outcomes: Vec::new(),
         offer_deadline: from_now(flags.offer_timeout),
@@ -91,131 +104,97 @@ pub async fn run(leader: Leader, work: &Work, command: &[String]) -> anyhow::Res
         kept_deadline: None,
         kill_deadline: None,
     });
-    Box::pin(runner.run()).await
+    Box::pin(runner.run(interrupts)).await
 }
 
 impl Runner<'_> {
-    async fn run(&mut self) -> anyhow::Result<ExitCode> {
-        let mut interrupts = Interrupts::new()?;
-        loop {
-            let (subscription, mut events) = tokio::select! {
-                subscribed = self.leader.subscribe(&self.info) => subscribed?,
-                signal = interrupts.next() => return Ok((exit::SIGNALLED + signal).into()),
-            };
-            let signal = tokio::select! {
-                code = self.run_subscription(&subscription, &mut events) => {
-                    if let Some(code) = code? {
-                        return Ok(code.into());
-                    }
-                    self.leader = self.leader.clone().with_retry_timeout(LEADER_TIMEOUT);
-                    continue;
-                }
-                signal = interrupts.next() => signal,
-            };
-            let leave = async {
-                self.tear_down(&subscription).await;
-                let _ = timeout(LAST_OUTPUT_TIMEOUT, self.copy_rest()).await;
-            };
-            // A second signal exits immediately.
-            tokio::select! { () = leave => {}, _ = interrupts.next() => {} }
-            return Ok((exit::SIGNALLED + signal).into());
-        }
+    async fn run(&mut self, mut interrupts: Interrupts) -> anyhow::Result<ExitCode> {
+        let signal = tokio::select! {
+            code = self.complete() => return Ok(code?.into()),
+            signal = interrupts.next() => signal,
+        };
+        let leave = async {
+            self.tear_down().await;
+            let _ = timeout(LAST_OUTPUT_TIMEOUT, self.copy_rest()).await;
+        };
+        // A second signal exits immediately.
+        tokio::select! { () = leave => {}, _ = interrupts.next() => {} }
+        Ok((exit::SIGNALLED + signal).into())
     }
 
-    /// Runs one subscription. Returns the exit code, or `None` to resubscribe.
-    async fn run_subscription(
-        &mut self,
-        subscription: &Subscription,
-        events: &mut EventStream,
-    ) -> anyhow::Result<Option<u8>> {
-        match self.follow(subscription, events).await? {
-            End::Done => {
-                let copied = self.copy_rest().await;
-                self.tear_down(subscription).await;
-                let (is_complete, code) = (copied?, self.exit_code());
-                Ok(Some(if code == 0 && !is_complete { exit::NOT_RUN } else { code }))
-            }
-            End::Stream(error) => {
-                tracing::warn!(%error, "lost the connection to the leader; resubscribing");
-                Ok(None)
-            }
-        }
+    /// Runs the job to its end, and returns the exit code.
+    async fn complete(&mut self) -> anyhow::Result<u8> {
+        self.follow().await?;
+        let copied = self.copy_rest().await;
+        self.tear_down().await;
+        let (is_complete, code) = (copied?, self.exit_code());
+        Ok(if code == 0 && !is_complete { exit::NOT_RUN } else { code })
     }
 
-    async fn follow(
-        &mut self,
-        subscription: &Subscription,
-        events: &mut EventStream,
-    ) -> anyhow::Result<End> {
-        // The master can explain its offers only after SUBSCRIBED.
-        let mut is_subscribed = false;
-        loop {
-            let is_waiting = is_subscribed && matches!(self.phase, Phase::Waiting);
-            let event = tokio::select! {
-                event = events.next() => event,
-                () = sleep_until(self.reporter.due), if is_waiting => {
-                    self.diagnose().await;
-                    continue;
-                }
+    /// Returns when all tasks have terminated, or the offer timeout has expired.
+    async fn follow(&mut self) -> anyhow::Result<()> {
+        while self.active_tasks().next().is_some() {
+            // The master can explain its offers only after SUBSCRIBED.
+            let is_waiting =
+                self.subscribe_deadline.is_none() && matches!(self.phase, Phase::Waiting);
+            tokio::select! {
+                notice = self.connection.notices.recv() => match notice {
+                    Some(Notice::Event(event)) => self.handle(*event)?,
+                    Some(Notice::Resubscribed) => self.reconcile(),
+                    Some(Notice::Disconnected) | None => bail!("no leading master within {LEADER_TIMEOUT:?}"),
+                },
+                () = expiry(self.subscribe_deadline) => bail!("no subscription within {LEADER_TIMEOUT:?}"),
+                () = sleep_until(self.reporter.due), if is_waiting => self.diagnose().await,
                 () = expiry(self.offer_deadline), if is_waiting => {
                     self.diagnose().await;
-                    return Ok(End::Done);
+                    break;
                 }
                 () = expiry(self.kept_deadline) => {
                     let kept = std::mem::take(&mut self.kept);
                     self.kept_deadline = None;
-                    self.decline(subscription, kept).await;
-                    continue;
+                    self.decline(kept);
                 }
                 () = expiry(self.kill_deadline) => {
-                    self.call_per_task(subscription, framework::kill).await;
+                    self.active_tasks().for_each(|id| self.connection.driver.kill(id));
                     self.kill_deadline = from_now(Some(KILL_RETRY));
-                    continue;
                 }
                 () = sleep(OUTPUT_POLL_INTERVAL), if !self.sandboxes.is_empty() => {
                     if let Some(error) = self.copy().await? {
                         tracing::debug!(error = &error as &dyn std::error::Error, "cannot read output; retrying");
                     }
-                    continue;
-                }
-            };
-            match event {
-                Err(error) => return Ok(End::Stream(error)),
-                Ok(event) => {
-                    is_subscribed = true;
-                    if let Some(end) = self.handle(subscription, event).await? {
-                        return Ok(end);
-                    }
                 }
             }
         }
+        Ok(())
     }
 
-    async fn handle(
-        &mut self,
-        subscription: &Subscription,
-        event: Event,
-    ) -> anyhow::Result<Option<End>> {
+    fn handle(&mut self, event: Event) -> anyhow::Result<()> {
         if let Some(subscribed) = event.subscribed {
-            self.info.id = Some(subscribed.framework_id);
-            self.kept.clear();
-            if !matches!(self.phase, Phase::Waiting) {
-                self.call_per_task(subscription, framework::reconcile).await;
-            }
+            (self.info.id, self.subscribe_deadline) = (Some(subscribed.framework_id), None);
         } else if let Some(offers) = event.offers {
-            self.handle_offers(subscription, offers.offers).await;
+            self.handle_offers(offers.offers);
         } else if let Some(rescind) = event.rescind {
             self.kept.retain(|offer| offer.id != rescind.offer_id);
         } else if let Some(event::Update { status }) = event.update {
-            return Ok(self.update(subscription, status).await);
+            self.update(status);
         } else if let Some(event::Error { message }) = event.error {
             bail!("the master closed the subscription: {message}");
         }
-        Ok(None)
+        Ok(())
+    }
+
+    /// Requests the updates that a lost subscription may have missed.
+    fn reconcile(&mut self) {
+        let (Phase::Launched(agent) | Phase::Unconfirmed(agent)) = &self.phase else { return };
+        if !self.has_update {
+            self.phase = Phase::Unconfirmed(agent.clone());
+        }
+        let task = |id: &TaskId| reconcile::Task { task_id: id.clone(), agent_id: None };
+        self.send(calls::reconcile(self.active_tasks().map(task).collect()));
     }
 
     /// Launches on the first agent whose offers suffice together, and declines the others.
-    async fn handle_offers(&mut self, subscription: &Subscription, mut offers: Vec<Offer>) {
+    fn handle_offers(&mut self, mut offers: Vec<Offer>) {
         offers.append(&mut self.kept);
         let (mut unwanted, mut shortage) = (Vec::new(), None);
         for (combined, parts) in combine(offers) {
@@ -226,12 +205,9 @@ impl Runner<'_> {
                 unwanted.extend(parts);
                 continue;
             };
-            let agent = agent_address(&combined);
-            self.phase = Phase::Requested(agent.clone());
-            if self.call(subscription, framework::launch(ids(parts), operation)).await {
-                self.phase = Phase::Launched(agent);
-                self.call(subscription, framework::suppress()).await;
-            }
+            self.phase = Phase::Launched(agent_address(&combined));
+            self.send(calls::accept(ids(parts), vec![operation], Filters::default()));
+            self.connection.driver.suppress();
         }
         if let (Phase::Waiting, Some((hostname, resource))) = (&self.phase, shortage) {
             self.reporter.declined(&hostname, &resource);
@@ -241,49 +217,44 @@ impl Runner<'_> {
                 self.kept_deadline = self.kept_deadline.or(from_now(Some(KEEP_TIMEOUT)));
             }
         }
-        self.decline(subscription, unwanted).await;
+        self.decline(unwanted);
     }
 
-    async fn decline(&self, subscription: &Subscription, offers: Vec<Offer>) {
+    fn decline(&self, offers: Vec<Offer>) {
         if !offers.is_empty() {
-            self.call(subscription, framework::decline(ids(offers))).await;
+            self.send(calls::decline(ids(offers), Filters::default()));
         }
     }
 
-    async fn update(&mut self, subscription: &Subscription, status: TaskStatus) -> Option<End> {
+    fn update(&mut self, status: TaskStatus) {
         if self.job.tasks.iter().all(|task| task.task_id != status.task_id) {
-            return None;
+            return;
         }
-        if let Some(acknowledgement) = framework::acknowledge(&status) {
-            self.call(subscription, acknowledgement).await;
+        if let Some(acknowledgement) = calls::acknowledge(status.clone()) {
+            self.send(acknowledgement);
         }
-        if self.was_never_launched(&status) {
-            self.phase = Phase::Waiting;
-            return None;
-        }
-        if let Phase::Requested(agent) | Phase::Launched(agent) = &self.phase {
-            let agent = agent.clone();
-            self.watch(agent.clone(), &status);
-            self.phase = Phase::Launched(agent);
-        }
+        let agent = match &self.phase {
+            // It concerns a launch that is about to be repeated.
+            Phase::Waiting => return,
+            Phase::Unconfirmed(_) if status.reason() == Reason::InvalidOffers => {
+                self.phase = Phase::Waiting;
+                return self.connection.driver.revive();
+            }
+            Phase::Unconfirmed(agent) | Phase::Launched(agent) => agent.clone(),
+        };
+        self.watch(agent.clone(), &status);
+        (self.phase, self.has_update) = (Phase::Launched(agent), true);
         if status.state() == TaskState::TaskRunning && self.kill_deadline.is_none() {
             self.kill_deadline = from_now(self.work.framework.kill_after);
         }
         if status.state().is_terminal() && self.active_tasks().any(|id| *id == status.task_id) {
             self.outcomes.push(status);
         }
-        self.active_tasks().next().is_none().then_some(End::Done)
     }
 
     fn active_tasks(&self) -> impl Iterator<Item = &TaskId> {
         let ids = self.job.tasks.iter().map(|task| &task.task_id);
         ids.filter(|id| self.outcomes.iter().all(|outcome| outcome.task_id != **id))
-    }
-
-    /// Returns whether a new leader does not know a launch that was never confirmed.
-    fn was_never_launched(&self, status: &TaskStatus) -> bool {
-        let is_unconfirmed = matches!(self.phase, Phase::Requested(_) | Phase::Waiting);
-        is_unconfirmed && status.reason() == Reason::Reconciliation && status.state().is_terminal()
     }
 
     /// Starts polling the task's output.
@@ -332,27 +303,13 @@ impl Runner<'_> {
     }
 
     /// Tears the framework down, which kills its task if it is still running.
-    async fn tear_down(&self, subscription: &Subscription) {
-        self.call(subscription, framework::teardown()).await;
+    async fn tear_down(&mut self) {
+        self.connection.driver.teardown();
+        let _ = timeout(TEARDOWN_TIMEOUT, self.connection.close()).await;
     }
 
-    /// Sends a call and returns whether it was accepted. A failure means that the connection is lost; the work is
-    /// repeated after resubscribing.
-    async fn call(&self, subscription: &Subscription, call: Call) -> bool {
-        let Some(framework_id) = &self.info.id else { return false };
-        match subscription.call(framework_id, call).await {
-            Ok(()) => true,
-            Err(error) => {
-                tracing::warn!(error = &error as &dyn std::error::Error, "scheduler call failed");
-                false
-            }
-        }
-    }
-
-    async fn call_per_task(&self, subscription: &Subscription, call: fn(&TaskId) -> Call) {
-        for task_id in self.active_tasks() {
-            self.call(subscription, call(task_id)).await;
-        }
+    fn send(&self, call: Call) {
+        self.connection.driver.send(call);
     }
 
     async fn diagnose(&mut self) {
@@ -384,13 +341,6 @@ fn ids(offers: Vec<Offer>) -> Vec<OfferId> {
 
 fn from_now(delay: Option<Duration>) -> Option<Instant> {
     Instant::now().checked_add(delay?)
-}
-
-async fn expiry(deadline: Option<Instant>) {
-    match deadline {
-        Some(deadline) => sleep_until(deadline).await,
-        None => std::future::pending().await,
-    }
 }
 
 /// Returns the address of the offer's agent.

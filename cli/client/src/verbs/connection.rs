@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 
 use clap::Args;
-use identity::contexts::Contexts;
+use contexts::Contexts;
 
 use crate::client::{self, ClientSecurity, Leader, MasterSource};
 

@@ -4,23 +4,22 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use http_body_util::BodyExt;
+use mesolith_framework::calls;
+use mesolith_framework::transport::client::Endpoint;
+use mesolith_framework::transport::stream::{Events, STREAM_ID};
 use protocol::media::ContentType;
-use protocol::recordio::Decoder;
-use protocol::v1::framework_info::{Capability, capability};
-use protocol::v1::offer::{Operation, operation};
-use protocol::v1::scheduler::call::{Accept, Acknowledge, Subscribe, Type};
+use protocol::v1::framework_info::capability;
+use protocol::v1::scheduler::call::{Subscribe, Type};
 use protocol::v1::scheduler::{Call, Event, event};
 use protocol::v1::{
-    CommandInfo, Environment, Filters, FrameworkId, FrameworkInfo, Label, Labels, Offer, Resource,
-    TaskInfo, TaskState, TaskStatus, environment,
+    CommandInfo, Environment, Filters, FrameworkInfo, Label, Labels, Offer, Resource, TaskInfo,
+    TaskState, environment,
 };
 use tokio::sync::{Mutex, mpsc};
 use tokio::task::JoinSet;
 
-use crate::cluster::wire::{Connection, Pipeline};
+use crate::cluster::wire::Pipeline;
 
-const API: (&str, &str) = ("POST", "/api/v1/scheduler");
 const PROTOBUF: ContentType = ContentType::Protobuf;
 /// Maximum number of pipelined calls.
 const CONCURRENCY: usize = 64;
@@ -75,67 +74,60 @@ impl Progress {
     }
 }
 
+type Counter = Option<fn(&Progress) -> &AtomicU64>;
 /// A call, and the counter to increment when it is accepted.
-type Step = (Call, Option<fn(&Progress) -> &AtomicU64>);
+type Step = (Call, Counter);
 
 /// Runs a scheduler that sends its calls on `lines` connections, until the master disconnects. After `limit` tasks, it
-/// tears down its framework; that requires a single connection, on which calls stay in order.
+/// tears down its framework; that requires a single connection, on which calls stay in order. It pipelines them, unlike
+/// a session of the library, which would limit the load to one commit per call.
 pub(crate) async fn emulate(
     address: String,
     name: String,
     (lines, limit): (usize, u64),
     progress: Arc<Progress>,
 ) {
-    let subscribe = Call {
-        r#type: Some(Type::Subscribe as i32),
-        subscribe: Some(Subscribe { framework_info: info(&name), ..Subscribe::default() }),
-        ..Call::default()
-    };
-    let mut connection = Connection::open(&address).await.expect("a master");
-    let (kind, accept) = (("content-type", PROTOBUF.as_str()), ("accept", PROTOBUF.as_str()));
-    let stream = connection.send(API, &[kind, accept], PROTOBUF.encode(&subscribe)).await;
-    let stream = stream.filter(|it| it.status() == 200).expect("a stream");
-    let stream_id = stream.headers()["mesos-stream-id"].to_str().expect("text").to_owned();
-    let (calls, waiting) = mpsc::unbounded_channel();
+    let subscribe = Some(Subscribe { framework_info: info(&name), ..Subscribe::default() });
+    let subscribe = PROTOBUF.encode(&Call { subscribe, ..calls::of(Type::Subscribe) });
+    let opened = Events::open(Endpoint::scheduler(address), subscribe.into(), Duration::MAX).await;
+    let (leader, mut events) = opened.expect("a stream");
+    let stream_id = leader.headers[STREAM_ID].to_str().expect("text");
+    let (steps, waiting) = mpsc::unbounded_channel();
     let waiting = Arc::new(Mutex::new(waiting));
     // If this future is cancelled, they stop too: the master would reject their remaining calls.
     let mut callers = JoinSet::new();
     for _ in 0..lines {
-        let headers = [kind, ("mesos-stream-id", stream_id.as_str())];
-        let pipe = Pipeline::open(&address, API.1, &headers).await.expect("a master");
+        let headers = [("content-type", PROTOBUF.as_str()), (STREAM_ID, stream_id)];
+        let pipe = Pipeline::open(&leader.address, &leader.path, &headers).await.expect("a master");
         callers.spawn(call(pipe, waiting.clone(), progress.clone()));
     }
-    let (mut decoder, mut body, mut id) = (Decoder::default(), stream.into_body(), None);
-    let (mut count, mut finished) = (0, 0);
-    while let Some(Ok(frame)) = body.frame().await {
-        decoder.feed(frame.data_ref().map_or(&[], |data| data));
-        while let Some(record) = decoder.next_record().expect("records") {
-            let event: Event = PROTOBUF.decode(&record).expect("an event");
-            if let Some(subscribed) = event.subscribed {
-                id = Some(subscribed.framework_id);
+    let (mut count, mut finished, mut id) = (0, 0, None);
+    while let Ok(Some(event)) = events.next::<Event>().await {
+        if let Some(subscribed) = event.subscribed {
+            id = Some(subscribed.framework_id);
+        }
+        let send = |call: Call, counter: Counter| {
+            let _ = steps.send((Call { framework_id: id.clone(), ..call }, counter));
+        };
+        for offer in event.offers.into_iter().flat_map(|offers| offers.offers) {
+            if count < limit {
+                send(accept_all(&offer, (&*name, &mut count, limit), &progress), None);
             }
-            for offer in event.offers.into_iter().flat_map(|offers| offers.offers) {
-                if count < limit {
-                    let numbers = (&*name, &mut count, limit);
-                    let _ = calls.send((accept_all(id.clone(), &offer, numbers, &progress), None));
-                }
+        }
+        if let Some(event::Update { status }) = event.update {
+            if status.state() == TaskState::TaskRunning {
+                progress.running(&status.task_id.value);
             }
-            if let Some(event::Update { status }) = event.update {
-                if status.state() == TaskState::TaskRunning {
-                    progress.running(&status.task_id.value);
-                }
-                let counter: Option<fn(&Progress) -> &AtomicU64> = match status.state() {
-                    TaskState::TaskStarting => None,
-                    TaskState::TaskRunning => Some(|it| &it.started),
-                    TaskState::TaskFinished => Some(|it| &it.ended),
-                    _ => panic!("unexpected update: {status:?}"),
-                };
-                finished += u64::from(status.state() == TaskState::TaskFinished);
-                let _ = calls.send((acknowledge(id.clone(), status), counter));
-                if finished == limit {
-                    let (framework_id, r#type) = (id.clone(), Some(Type::Teardown as i32));
-                    let _ = calls.send((Call { framework_id, r#type, ..Call::default() }, None));
-                }
+            let counter: Counter = match status.state() {
+                TaskState::TaskStarting => None,
+                TaskState::TaskRunning => Some(|it| &it.started),
+                TaskState::TaskFinished => Some(|it| &it.ended),
+                _ => panic!("unexpected update: {status:?}"),
+            };
+            finished += u64::from(status.state() == TaskState::TaskFinished);
+            send(calls::acknowledge(status).expect("an update from an agent"), counter);
+            if finished == limit {
+                send(calls::of(Type::Teardown), None);
             }
         }
     }
@@ -165,7 +157,6 @@ async fn call(
 }
 
 fn info(name: &str) -> FrameworkInfo {
-    let capability = |kind: capability::Type| Capability { r#type: Some(kind as i32) };
     let capabilities = [
         capability::Type::MultiRole,
         capability::Type::PartitionAware,
@@ -176,14 +167,13 @@ fn info(name: &str) -> FrameworkInfo {
         name: name.to_owned(),
         roles: vec![name.to_owned()],
         failover_timeout: Some(60.0),
-        capabilities: capabilities.map(capability).to_vec(),
+        capabilities: calls::capabilities(capabilities),
         ..FrameworkInfo::default()
     }
 }
 
 /// Builds an ACCEPT with as many tasks as fit in the offer.
 fn accept_all(
-    framework_id: Option<FrameworkId>,
     offer: &Offer,
     (name, count, limit): (&str, &mut u64, u64),
     progress: &Progress,
@@ -204,23 +194,9 @@ fn accept_all(
             ..TaskInfo::default()
         }
     });
-    let launch = operation::Launch { task_infos: tasks.collect() };
-    let launch = Operation {
-        r#type: Some(operation::Type::Launch as i32),
-        launch: Some(launch),
-        ..Operation::default()
-    };
-    let accept = Accept {
-        offer_ids: vec![offer.id.clone()],
-        operations: vec![launch],
-        filters: Some(Filters { refuse_seconds: Some(0.0) }),
-    };
-    Call {
-        framework_id,
-        r#type: Some(Type::Accept as i32),
-        accept: Some(accept),
-        ..Call::default()
-    }
+    let (filters, launch) =
+        (Filters { refuse_seconds: Some(0.0) }, calls::operation(tasks.collect()));
+    calls::accept(vec![offer.id.clone()], vec![launch], filters)
 }
 
 /// A command with a Marathon-like environment, in which only the task id differs between tasks.
@@ -246,18 +222,4 @@ fn labels(app: &str) -> Labels {
     let labels =
         labels.map(|(key, value)| Label { key: key.to_owned(), value: Some(value.to_owned()) });
     Labels { labels: labels.into() }
-}
-
-fn acknowledge(framework_id: Option<FrameworkId>, status: TaskStatus) -> Call {
-    let acknowledge = Acknowledge {
-        agent_id: status.agent_id.unwrap_or_default(),
-        task_id: status.task_id,
-        uuid: status.uuid.unwrap_or_default(),
-    };
-    Call {
-        framework_id,
-        r#type: Some(Type::Acknowledge as i32),
-        acknowledge: Some(acknowledge),
-        ..Call::default()
-    }
 }

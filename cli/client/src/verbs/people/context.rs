@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
-use identity::contexts::{self, Context, ContextError, Contexts};
+use contexts::{Context, ContextError, Contexts};
 use routes::types::ErrorCode;
 use serde::Serialize;
 

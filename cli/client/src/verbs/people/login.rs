@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use clap::Args;
+use contexts::{Context, Contexts};
 use identity::api::{CreatedToken, Methods};
-use identity::contexts::{self, Context, Contexts};
 use identity::token::Bearer;
 use nix::sys::termios::{self, LocalFlags, SetArg};
 use protocol::access::Credential;

@@ -6,52 +6,55 @@ use protocol::v1::offer::{Operation, operation};
 use protocol::v1::scheduler::call::{self, Subscribe, Type};
 use protocol::v1::scheduler::{Call, Event, event};
 use protocol::v1::task_status::{Reason, Source};
-use protocol::v1::{Filters, FrameworkInfo, OfferId, TaskInfo, TaskState, TaskStatus};
+use protocol::v1::{
+    Filters, FrameworkInfo, OfferId, TaskId, TaskInfo, TaskState, TaskStatus, framework_info,
+};
 
-use crate::runtime;
-use crate::transport::outbox::ApiCall;
+use crate::transport::timestamp;
 
 const MERGED_OFFERS_MAX: usize = 1000;
 
-impl ApiCall for Call {
-    /// A repeated ACCEPT is safe: the master responds with the outcome of the first.
-    fn is_idempotent(&self) -> bool {
-        self.r#type() != Type::Message
-    }
-}
-
-pub(crate) fn of(kind: Type) -> Call {
+pub fn of(kind: Type) -> Call {
     Call { r#type: Some(kind.into()), ..Call::default() }
 }
 
-pub(crate) fn accept(
-    offer_ids: Vec<OfferId>,
-    operations: Vec<Operation>,
-    filters: Filters,
-) -> Call {
+pub fn accept(offer_ids: Vec<OfferId>, operations: Vec<Operation>, filters: Filters) -> Call {
     let accept = call::Accept { offer_ids, operations, filters: Some(filters) };
     Call { accept: Some(accept), ..of(Type::Accept) }
 }
 
 /// Builds the call for `launchTasks`, which declines the offers if there are no tasks.
-pub(crate) fn launch(offer_ids: Vec<OfferId>, task_infos: Vec<TaskInfo>, filters: Filters) -> Call {
+pub fn launch(offer_ids: Vec<OfferId>, task_infos: Vec<TaskInfo>, filters: Filters) -> Call {
     if task_infos.is_empty() {
         return decline(offer_ids, filters);
     }
-    let operation = Operation {
+    accept(offer_ids, vec![operation(task_infos)], filters)
+}
+
+/// Builds a LAUNCH operation.
+pub fn operation(task_infos: Vec<TaskInfo>) -> Operation {
+    Operation {
         r#type: Some(operation::Type::Launch.into()),
         launch: Some(operation::Launch { task_infos }),
         ..Operation::default()
-    };
-    accept(offer_ids, vec![operation], filters)
+    }
 }
 
-pub(crate) fn decline(offer_ids: Vec<OfferId>, filters: Filters) -> Call {
+pub fn decline(offer_ids: Vec<OfferId>, filters: Filters) -> Call {
     Call { decline: Some(call::Decline { offer_ids, filters: Some(filters) }), ..of(Type::Decline) }
 }
 
+pub fn kill(task_id: TaskId) -> Call {
+    Call { kill: Some(call::Kill { task_id, ..call::Kill::default() }), ..of(Type::Kill) }
+}
+
+/// Builds a RECONCILE, which is implicit if there are no tasks.
+pub fn reconcile(tasks: Vec<call::reconcile::Task>) -> Call {
+    Call { reconcile: Some(call::Reconcile { tasks }), ..of(Type::Reconcile) }
+}
+
 /// Returns `None` for an update that needs no acknowledgement.
-pub(crate) fn acknowledge(status: TaskStatus) -> Option<Call> {
+pub fn acknowledge(status: TaskStatus) -> Option<Call> {
     let uuid = status.uuid.filter(|uuid| !uuid.is_empty())?;
     let acknowledge =
         call::Acknowledge { agent_id: status.agent_id?, task_id: status.task_id, uuid };
@@ -59,7 +62,7 @@ pub(crate) fn acknowledge(status: TaskStatus) -> Option<Call> {
 }
 
 /// Fills in the user and hostname, as the v0 driver does.
-pub(crate) fn with_defaults(mut framework: FrameworkInfo) -> FrameworkInfo {
+pub fn with_defaults(mut framework: FrameworkInfo) -> FrameworkInfo {
     if framework.user.is_empty() {
         let user = User::from_uid(getuid()).ok().flatten();
         framework.user = user.map_or_else(|| getuid().to_string(), |user| user.name);
@@ -70,7 +73,15 @@ pub(crate) fn with_defaults(mut framework: FrameworkInfo) -> FrameworkInfo {
     framework
 }
 
-pub(super) fn offer_ids(call: &Call) -> &[OfferId] {
+/// Iterates over the tasks that a call launches.
+pub(crate) fn launched(call: &Call) -> impl Iterator<Item = &TaskInfo> {
+    call.accept.iter().flat_map(|accept| &accept.operations).flat_map(|operation| {
+        let group = operation.launch_group.iter().flat_map(|it| &it.task_group.tasks);
+        operation.launch.iter().flat_map(|it| &it.task_infos).chain(group)
+    })
+}
+
+pub(crate) fn offer_ids(call: &Call) -> &[OfferId] {
     match (call.r#type(), &call.accept, &call.decline) {
         (Type::Accept, Some(accept), _) => &accept.offer_ids,
         (Type::Decline, _, Some(decline)) => &decline.offer_ids,
@@ -80,7 +91,7 @@ pub(super) fn offer_ids(call: &Call) -> &[OfferId] {
 
 /// Appends `next` to `queued` if both decline with the same filters. The v0 API declines one offer per call, and each call
 /// waits for a journal commit.
-pub(super) fn merge_declines(queued: &mut Call, next: &Call) -> bool {
+pub(crate) fn merge_declines(queued: &mut Call, next: &Call) -> bool {
     if [queued.r#type(), next.r#type()] == [Type::Decline; 2]
         && let (Some(queued), Some(next)) = (&mut queued.decline, &next.decline)
         && queued.filters == next.filters
@@ -93,7 +104,7 @@ pub(super) fn merge_declines(queued: &mut Call, next: &Call) -> bool {
 }
 
 /// Applies a delivered call to the SUBSCRIBE that restores the framework on the next leader.
-pub(super) fn update_subscription(subscribe: &mut Subscribe, call: Call) {
+pub(crate) fn update_subscription(subscribe: &mut Subscribe, call: Call) {
     let selects = |roles: &[String], role: &String| roles.is_empty() || roles.contains(role);
     match (call.r#type(), call.update_framework) {
         (Type::Revive, _) => {
@@ -123,17 +134,23 @@ fn roles(framework: &FrameworkInfo) -> Vec<String> {
     }
 }
 
+pub fn capabilities(
+    kinds: impl IntoIterator<Item = Capability>,
+) -> Vec<framework_info::Capability> {
+    kinds.into_iter().map(|it| framework_info::Capability { r#type: Some(it.into()) }).collect()
+}
+
 fn has_capability(framework: &FrameworkInfo, capability: Capability) -> bool {
     framework.capabilities.iter().any(|it| it.r#type() == capability)
 }
 
-pub(super) fn event(kind: event::Type) -> Event {
+pub(crate) fn event(kind: event::Type) -> Event {
     Event { r#type: Some(kind.into()), ..Event::default() }
 }
 
 /// Returns a terminal update for each task of an ACCEPT that the master will never apply.
-pub(super) fn failed_launches(
-    call: Call,
+pub(crate) fn failed_launches(
+    call: &Call,
     framework: &FrameworkInfo,
     reason: Reason,
     message: &str,
@@ -143,22 +160,18 @@ pub(super) fn failed_launches(
         _ if has_capability(framework, Capability::PartitionAware) => TaskState::TaskDropped,
         _ => TaskState::TaskLost,
     };
-    let tasks = call.accept.unwrap_or_default().operations.into_iter().flat_map(|operation| {
-        let group = operation.launch_group.unwrap_or_default().task_group.tasks;
-        operation.launch.unwrap_or_default().task_infos.into_iter().chain(group)
-    });
-    let update = |task: TaskInfo| {
+    let update = |task: &TaskInfo| {
         let status = TaskStatus {
-            task_id: task.task_id,
-            agent_id: Some(task.agent_id),
+            task_id: task.task_id.clone(),
+            agent_id: Some(task.agent_id.clone()),
             state: state.into(),
             source: Some(Source::Master.into()),
             reason: Some(reason.into()),
             message: Some(message.to_owned()),
-            timestamp: Some(runtime::timestamp()),
+            timestamp: Some(timestamp()),
             ..TaskStatus::default()
         };
         Event { update: Some(event::Update { status }), ..event(event::Type::Update) }
     };
-    tasks.map(update).collect()
+    launched(call).map(update).collect()
 }

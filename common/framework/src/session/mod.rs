@@ -1,7 +1,11 @@
 //! A framework's session: resubscribes when the leader changes, and hides a short outage by queueing calls.
 
+mod leader;
+mod offers;
+#[cfg(test)]
+mod tests;
+
 use std::ops::ControlFlow::{self, Break, Continue};
-use std::sync::mpsc::Sender;
 use std::time::Duration;
 
 use http::StatusCode;
@@ -12,24 +16,32 @@ use protocol::v1::task_status::Reason;
 use protocol::v1::{Filters, FrameworkInfo, OfferId};
 use tokio::time::{Instant, sleep};
 
-use super::leader::Locator;
-use super::offers::OfferTracker;
-use super::{Config, Notice, calls};
-use crate::runtime::expiry;
-use crate::runtime::lifecycle::{Command, Commands, StopGuard};
-use crate::transport::Backoff;
+pub use self::leader::Locator;
+use self::offers::OfferTracker;
+use crate::calls;
+use crate::config::Config;
 use crate::transport::client::{Endpoint, Rejection};
-use crate::transport::outbox::{CALLS_MAX, Outbox};
+use crate::transport::outbox::{CALLS_MAX, Command, Commands, Outbox};
 use crate::transport::stream::{self, Progress, Subscription};
+use crate::transport::{Backoff, expiry};
 
 /// Five missed heartbeats.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 /// How long a new leader may take to resend an offer before the library rescinds it.
 const RESEND_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// What a session reports to the framework.
+pub enum Notice {
+    /// The leader has been unreachable for longer than the grace period. All offers are void.
+    Disconnected,
+    /// A lost subscription was restored within the grace period. Updates may be missing, but offers stay valid.
+    Resubscribed,
+    Event(Box<Event>),
+}
+
 /// Why [`Session::run`] returned.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum End {
+pub enum End {
     /// The grace period has expired. Running the session again continues to resubscribe.
     Disconnected,
     Stopped,
@@ -46,10 +58,10 @@ enum Phase {
     Resubscribing,
 }
 
-pub(super) struct Session {
+pub struct Session {
     locator: Locator,
     grace_period: Duration,
-    notices: Sender<Notice>,
+    notices: Box<dyn Fn(Notice) + Send>,
     subscribe: Subscribe,
     subscription: Subscription<Event>,
     backoff: Backoff,
@@ -61,15 +73,15 @@ pub(super) struct Session {
     outbox: Outbox<Call>,
     offers: OfferTracker,
     is_aborted: bool,
-    stopping: Option<StopGuard>,
+    stopping: Option<Box<dyn Send>>,
 }
 
 impl Session {
-    pub(super) fn new(
+    pub fn new(
         config: &Config,
         locator: Locator,
         mut subscribe: Subscribe,
-        notices: Sender<Notice>,
+        notices: impl Fn(Notice) + Send + 'static,
     ) -> Box<Self> {
         let framework = &mut subscribe.framework_info;
         framework.id.take_if(|id| id.value.is_empty());
@@ -78,9 +90,9 @@ impl Session {
             subscription: connect(locator.clone(), &subscribe, Duration::ZERO),
             locator,
             grace_period: config.grace_period,
-            notices,
+            notices: Box::new(notices),
             subscribe,
-            backoff: Backoff::new(),
+            backoff: Backoff::default(),
             endpoint: None,
             phase: Phase::Disconnected,
             deadline: None,
@@ -91,11 +103,18 @@ impl Session {
         })
     }
 
-    pub(super) fn framework(&self) -> &FrameworkInfo {
+    pub fn framework(&self) -> &FrameworkInfo {
         &self.subscribe.framework_info
     }
 
-    pub(super) async fn run(&mut self, commands: &mut Commands<Call>) -> End {
+    /// Runs until the session is stopped or terminated, however long the masters are unreachable.
+    pub async fn persist(&mut self, commands: &mut Commands<Call>) {
+        while self.run(commands).await == End::Disconnected {
+            (self.notices)(Notice::Disconnected);
+        }
+    }
+
+    pub async fn run(&mut self, commands: &mut Commands<Call>) -> End {
         loop {
             let is_flushed = self.outbox.is_empty() || self.phase == Phase::Disconnected;
             if self.stopping.is_some() && is_flushed {
@@ -143,7 +162,7 @@ impl Session {
             Type::Suppress | Type::Revive | Type::UpdateFramework => self.outbox.push(call),
             kind if self.phase == Phase::Disconnected => {
                 tracing::debug!("dropping {}: the master is disconnected", kind.as_str_name());
-                self.fail_launches(call, Reason::MasterDisconnected, "Master disconnected");
+                self.fail_launches(&call, Reason::MasterDisconnected, "Master disconnected");
             }
             _ => {
                 if !self.outbox.last_unsent().is_some_and(|it| calls::merge_declines(it, &call)) {
@@ -163,7 +182,7 @@ impl Session {
                 if kind == Type::Accept {
                     let offers = calls::offer_ids(&call).to_vec();
                     self.enqueue(calls::decline(offers, Filters::default()));
-                    self.fail_launches(call, Reason::TaskInvalid, &rejection.to_string());
+                    self.fail_launches(&call, Reason::TaskInvalid, &rejection.to_string());
                 }
             }
         }
@@ -175,6 +194,7 @@ impl Session {
             Progress::Opened(endpoint) => self.endpoint = Some(endpoint),
             Progress::Event(event) => return self.on_event(*event),
             Progress::Rejected(rejection) if rejection.status == StatusCode::UNAUTHORIZED => {
+                tracing::warn!("cannot subscribe: {rejection}");
                 return self.fail("Master refused authentication".to_owned());
             }
             Progress::Rejected(rejection) => return self.fail(rejection.to_string()),
@@ -187,7 +207,7 @@ impl Session {
                     }
                     self.phase = Phase::Resubscribing;
                     self.deadline = Instant::now().checked_add(self.grace_period);
-                    self.backoff = Backoff::new();
+                    self.backoff = Backoff::default();
                     self.outbox.pause();
                 }
                 let delay = self.backoff.next(&error);
@@ -209,6 +229,9 @@ impl Session {
         if let Some(subscribed) = &event.subscribed {
             is_visible = self.phase == Phase::Disconnected;
             self.on_subscribed(subscribed);
+            if !is_visible {
+                (self.notices)(Notice::Resubscribed);
+            }
         } else if let Some(event::Offers { offers }) = &mut event.offers {
             offers.retain(|offer| self.offers.receive(&offer.id.value));
             is_visible = !offers.is_empty();
@@ -264,21 +287,20 @@ impl Session {
         }
     }
 
-    fn fail_launches(&self, call: Call, reason: Reason, message: &str) {
+    fn fail_launches(&self, call: &Call, reason: Reason, message: &str) {
         for update in calls::failed_launches(call, self.framework(), reason, message) {
             self.notify(update);
         }
     }
 
     fn fail(&self, message: String) -> ControlFlow<End> {
-        tracing::error!(error = message, "the scheduler session has failed");
         let error = Some(event::Error { message });
         self.notify(Event { error, ..calls::event(event::Type::Error) });
         Break(End::Terminated)
     }
 
     fn notify(&self, event: Event) {
-        let _ = self.notices.send(Notice::Event(Box::new(event)));
+        (self.notices)(Notice::Event(Box::new(event)));
     }
 }
 

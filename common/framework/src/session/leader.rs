@@ -15,7 +15,8 @@ use http::{Method, StatusCode};
 use tokio::time::{sleep, timeout};
 use zookeeper::Detector;
 
-use super::config::{Config, Masters, redirect_target};
+use crate::config::{Config, Masters, redirect_target};
+use crate::env::Setting;
 use crate::transport::Backoff;
 use crate::transport::client::{Client, Endpoint, Rejection};
 
@@ -24,38 +25,65 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 const REDIRECTS_MAX: usize = 3;
 
 #[derive(Clone)]
-pub(super) struct Locator {
-    addresses: Vec<String>,
-    detector: Option<Detector>,
+enum Source {
+    Listed(Vec<String>, Setting),
+    Published(Detector),
+}
+
+impl Source {
+    /// Returns the current addresses. Those of a file that has become invalid stay in use.
+    fn addresses(&mut self) -> Vec<String> {
+        match self {
+            Self::Listed(addresses, setting) => {
+                if let Ok(Masters::Addresses(current, _)) = Masters::read(setting.clone()) {
+                    *addresses = current;
+                }
+                addresses.clone()
+            }
+            Self::Published(detector) => detector.addresses(),
+        }
+    }
+
+    async fn changed(&mut self, known: &[String]) {
+        if let Self::Published(detector) = self {
+            return detector.changed().await;
+        }
+        while self.addresses() == known {
+            sleep(PROBE_INTERVAL).await;
+        }
+    }
+}
+
+#[derive(Clone)]
+pub struct Locator {
+    sources: Vec<Source>,
     /// Everything but the address.
     template: Endpoint,
 }
 
 impl Locator {
-    pub(super) fn new(config: &Config) -> Self {
-        let (addresses, detector) = match &config.masters {
-            Masters::Addresses(addresses) => (addresses.clone(), None),
-            Masters::ZooKeeper(url) => (Vec::new(), Some(Detector::spawn(url.clone()))),
+    pub fn new(config: &Config) -> Self {
+        let source = |masters| match masters {
+            Masters::Addresses(addresses, setting) => Source::Listed(addresses, setting),
+            Masters::ZooKeeper(url) => Source::Published(Detector::spawn(url)),
         };
-        let template = Endpoint {
-            address: String::new(),
-            socket: None,
-            path: "/api/v1/scheduler",
-            headers: config.headers.clone(),
-            tls: config.tls.clone(),
-        };
-        Self { addresses, detector, template }
+        let sources = config.masters.iter().cloned().map(source).collect();
+        Self { sources, template: config.endpoint.clone() }
     }
 
     /// Waits until a leader responds.
-    pub(super) async fn find(&self) -> Endpoint {
-        let Some(mut detector) = self.detector.clone() else {
-            return self.race(self.addresses.clone()).await;
-        };
+    pub async fn find(&self) -> Endpoint {
+        let searches = self.sources.iter().map(|it| self.search(it.clone())).collect();
+        first(searches).await
+    }
+
+    async fn search(&self, mut source: Source) -> Endpoint {
         loop {
+            let addresses = source.addresses();
+            let polls = addresses.iter().map(|it| self.poll(it.clone())).collect();
             tokio::select! {
-                leader = self.race(detector.addresses()) => return leader,
-                () = detector.changed() => {}
+                leader = first(polls) => return leader,
+                () = source.changed(&addresses) => {}
             }
         }
     }
@@ -76,17 +104,8 @@ impl Locator {
         }
     }
 
-    async fn race(&self, addresses: Vec<String>) -> Endpoint {
-        let mut polls: FuturesUnordered<_> =
-            addresses.into_iter().map(|it| self.poll(it)).collect();
-        match polls.next().await {
-            Some(leader) => leader,
-            None => pending().await,
-        }
-    }
-
     async fn poll(&self, address: String) -> Endpoint {
-        let mut backoff = Backoff::new();
+        let mut backoff = Backoff::default();
         loop {
             let error = match self.follow_redirects(address.clone()).await {
                 Ok(leader) => return leader,
@@ -99,12 +118,26 @@ impl Locator {
     async fn follow_redirects(&self, mut address: String) -> Result<Endpoint> {
         for _ in 0..REDIRECTS_MAX {
             let endpoint = Endpoint { address, ..self.template.clone() };
+            if endpoint.token.is_some() && endpoint.tls.is_none() {
+                // A token is not sent in plaintext to masters that use TLS: its user may have forgotten the CA.
+                let health = Endpoint { path: "/health".into(), token: None, ..endpoint.clone() };
+                let mut client = Client::new(health);
+                let sent = timeout(PROBE_TIMEOUT, client.send(Method::GET, Bytes::new())).await?;
+                sent.context("if the masters use TLS, set MESOLITH_CA or run `mesolith login`")?;
+            }
             match probe(&mut Client::new(endpoint.clone())).await? {
                 Role::Leader => return Ok(endpoint),
                 Role::Follower { leader } => address = leader,
             }
         }
         bail!("too many redirects")
+    }
+}
+
+async fn first<F: Future>(mut futures: FuturesUnordered<F>) -> F::Output {
+    match futures.next().await {
+        Some(output) => output,
+        None => pending().await,
     }
 }
 

@@ -7,16 +7,16 @@ use protocol::v1::scheduler::Call;
 use protocol::v1::scheduler::call::{Revive, Subscribe, Suppress, Type};
 use protocol::v1::{Filters, OfferId};
 
-use super::calls;
-use super::config::{Masters, redirect_target};
 use super::offers::OfferTracker;
+use crate::calls;
+use crate::config::{Masters, redirect_target};
 
 #[test]
 fn masters_are_read_from_a_file() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&file, "master@a:1, b,[::1]:2\n").expect("written");
     let masters = Masters::load(&format!("file://{}", file.path().display())).expect("valid");
-    assert_eq!(masters, Masters::Addresses(["a:1", "b:5050", "[::1]:2"].map(Into::into).into()));
+    assert_eq!(masters.texts(), ["a:1", "b:5050", "[::1]:2"]);
 }
 
 #[test]
@@ -83,12 +83,12 @@ proptest! {
     ) {
         let target = redirect_target(&format!("//{}/api/v1/scheduler", addresses[0]));
         prop_assert_eq!(target.as_ref(), addresses.first());
-        prop_assert_eq!(Masters::parse(&addresses.join(",")).ok(), Some(Masters::Addresses(addresses)));
+        prop_assert_eq!(Masters::parse(&addresses.join(",")).ok().map(|it| it.texts()), Some(addresses));
     }
 
     #[test]
     fn any_accepted_master_is_a_valid_host_header(text in r"(master@|a|:1|[,:@/%\[\] \né]){0,6}") {
-        if let Ok(Masters::Addresses(addresses)) = Masters::parse(&text) {
+        if let Ok(Masters::Addresses(addresses, _)) = Masters::parse(&text) {
             for address in addresses {
                 prop_assert!(http::HeaderValue::try_from(&address).is_ok());
                 prop_assert_eq!(redirect_target(&format!("//{address}")), Some(address));

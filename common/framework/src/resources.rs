@@ -9,7 +9,7 @@ use protocol::v1::{Offer, Resource};
 const THOUSANDTHS: f64 = 1000.0;
 
 /// Returns for each agent one offer with all its resources, and the offers that it consists of.
-pub(super) fn combine(offers: Vec<Offer>) -> Vec<(Offer, Vec<Offer>)> {
+pub fn combine(offers: Vec<Offer>) -> Vec<(Offer, Vec<Offer>)> {
     let (mut groups, mut positions) = (Vec::<(Offer, Vec<Offer>)>::new(), BTreeMap::new());
     for offer in offers {
         let position = *positions.entry(offer.agent_id.value.clone()).or_insert(groups.len());
@@ -23,12 +23,20 @@ pub(super) fn combine(offers: Vec<Offer>) -> Vec<(Offer, Vec<Offer>)> {
     groups
 }
 
-pub(super) fn has_revocable<'a>(resources: impl IntoIterator<Item = &'a Resource>) -> bool {
+pub fn has_revocable<'a>(resources: impl IntoIterator<Item = &'a Resource>) -> bool {
     resources.into_iter().any(|resource| resource.revocable.is_some())
 }
 
-/// Removes the needed resources from the pool, in its order, or names the first that it lacks.
-pub(super) fn take(pool: &mut [Resource], needed: &[Resource]) -> Result<Vec<Resource>, String> {
+/// Removes the needed resources from the pool, in its order, and returns them with their roles and reservations. If the
+/// pool lacks one, it stays unchanged, and the error names that resource.
+pub fn take(pool: &mut [Resource], needed: &[Resource]) -> Result<Vec<Resource>, String> {
+    let mut rest = pool.to_vec();
+    let selected = select(&mut rest, needed)?;
+    pool.swap_with_slice(&mut rest);
+    Ok(selected)
+}
+
+fn select(pool: &mut [Resource], needed: &[Resource]) -> Result<Vec<Resource>, String> {
     let mut selected = Vec::new();
     for requested in needed {
         if let Some(id) = volume_id(requested) {
@@ -51,7 +59,7 @@ pub(super) fn take(pool: &mut [Resource], needed: &[Resource]) -> Result<Vec<Res
     Ok(selected)
 }
 
-pub(super) fn volume_id(resource: &Resource) -> Option<&str> {
+pub fn volume_id(resource: &Resource) -> Option<&str> {
     Some(&resource.disk.as_ref()?.persistence.as_ref()?.id)
 }
 
@@ -152,6 +160,13 @@ mod tests {
         let found: Vec<_> =
             groups.into_iter().map(|(combined, parts)| (combined.resources, parts.len())).collect();
         assert_eq!(found, [(parse("cpus:1;mem:64"), 2), (parse("mem:8"), 1)]);
+    }
+
+    #[test]
+    fn a_failure_takes_nothing() {
+        let mut pool = parse("cpus:1;mem:8");
+        assert_eq!(take(&mut pool, &parse("cpus:1;mem:9")), Err("mem".into()));
+        assert_eq!(pool, parse("cpus:1;mem:8"));
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
-use http::header::{ACCEPT, CONTENT_TYPE, HOST};
+use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST};
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
@@ -13,30 +13,41 @@ use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
+use super::Backoff;
 use super::tls::Tls;
+use crate::env::Setting;
 
 const PROTOBUF: &str = "application/x-protobuf";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(75);
+/// How long the masters may reject a token from a file. After an outage, the file is renewed late.
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(60);
 const ERROR_BYTES_MAX: usize = 64 << 10;
 
 type Connection = SendRequest<Full<Bytes>>;
 
 /// An API endpoint and the headers that every request to it carries.
-#[derive(Clone)]
-pub(crate) struct Endpoint {
+#[derive(Clone, Default)]
+pub struct Endpoint {
     /// `host:port`.
-    pub(crate) address: String,
+    pub address: String,
     /// A Unix socket to use instead of `address`.
-    pub(crate) socket: Option<String>,
-    pub(crate) path: &'static str,
-    pub(crate) headers: HeaderMap,
-    pub(crate) tls: Option<Tls>,
+    pub socket: Option<String>,
+    pub path: String,
+    pub headers: HeaderMap,
+    /// A bearer token, which is read for every request.
+    pub token: Option<Setting>,
+    pub tls: Option<Tls>,
 }
 
 impl Endpoint {
+    /// Returns a master's scheduler API, without TLS and credentials.
+    pub fn scheduler(address: String) -> Self {
+        Self { address, path: "/api/v1/scheduler".into(), ..Self::default() }
+    }
+
     async fn connect(&self) -> Result<Connection> {
         if let Some(path) = &self.socket {
             return handshake(UnixStream::connect(path).await?).await;
@@ -66,18 +77,35 @@ async fn handshake(
     Ok(sender)
 }
 
-pub(crate) struct Client {
+pub struct Client {
     endpoint: Endpoint,
     connection: Option<Connection>,
 }
 
 impl Client {
-    pub(crate) fn new(endpoint: Endpoint) -> Self {
+    pub fn new(endpoint: Endpoint) -> Self {
         Self { endpoint, connection: None }
     }
 
+    /// Sends a call, and repeats it while the token awaits its renewal.
+    pub async fn post(&mut self, body: Bytes) -> Result<Response<Incoming>> {
+        let (deadline, mut backoff) = (Instant::now() + RENEWAL_TIMEOUT, Backoff::default());
+        loop {
+            let response = self.send(Method::POST, body.clone()).await?;
+            let is_renewed = matches!(self.endpoint.token, Some(Setting::File(_)));
+            if response.status() != StatusCode::UNAUTHORIZED
+                || !is_renewed
+                || Instant::now() > deadline
+            {
+                return Ok(response);
+            }
+            let rejection = Rejection::read(response).await;
+            sleep(backoff.next(&rejection.into())).await;
+        }
+    }
+
     /// Sends one request, connecting first if necessary.
-    pub(crate) async fn send(&mut self, method: Method, body: Bytes) -> Result<Response<Incoming>> {
+    pub async fn send(&mut self, method: Method, body: Bytes) -> Result<Response<Incoming>> {
         let sent = timeout(RESPONSE_TIMEOUT, Box::pin(self.exchange(method, body))).await;
         let sent = sent.context("no response").flatten();
         sent.with_context(|| format!("cannot send a request to {}", self.endpoint.address))
@@ -86,12 +114,18 @@ impl Client {
     async fn exchange(&mut self, method: Method, body: Bytes) -> Result<Response<Incoming>> {
         let mut request = Request::builder()
             .method(method)
-            .uri(self.endpoint.path)
+            .uri(&self.endpoint.path)
             .header(HOST, &self.endpoint.address)
             .header(CONTENT_TYPE, PROTOBUF)
             .header(ACCEPT, PROTOBUF)
             .body(Full::new(body))?;
         request.headers_mut().extend(self.endpoint.headers.clone());
+        if let Some(token) = &self.endpoint.token {
+            let header = format!("Bearer {}", token.read()?);
+            request
+                .headers_mut()
+                .insert(AUTHORIZATION, header.try_into().context("invalid token")?);
+        }
         let mut connection = match self.connection.take().filter(|it| !it.is_closed()) {
             Some(connection) => connection,
             None => timeout(CONNECT_TIMEOUT, self.endpoint.connect()).await??,
@@ -105,13 +139,13 @@ impl Client {
 
 /// A response with an unsuccessful status.
 #[derive(Debug)]
-pub(crate) struct Rejection {
-    pub(crate) status: StatusCode,
+pub struct Rejection {
+    pub status: StatusCode,
     message: String,
 }
 
 impl Rejection {
-    pub(crate) async fn read(response: Response<Incoming>) -> Self {
+    pub async fn read(response: Response<Incoming>) -> Self {
         let status = response.status();
         let body = Limited::new(response.into_body(), ERROR_BYTES_MAX).collect();
         let body = match timeout(RESPONSE_TIMEOUT, body).await {
@@ -122,7 +156,7 @@ impl Rejection {
     }
 
     /// Returns whether the same call can succeed later or on the next subscription.
-    pub(crate) fn is_transient(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         match self.status.as_u16() {
             307 | 408 | 429 | 502..=504 => true,
             // The API has no status of its own for a subscription that has just ended.

@@ -1,21 +1,14 @@
-//! The scheduler side: finds the leader and keeps a framework subscribed across leader changes.
-
-pub(crate) mod calls;
-mod config;
-mod leader;
-mod offers;
-mod session;
+//! The scheduler side: runs the sessions of the drivers and of the v1 classes.
 
 use std::sync::mpsc::Sender;
 use std::time::Duration;
 
+use anyhow::Result;
+use mesolith_framework::Config;
+use mesolith_framework::session::{self, End, Locator, Session};
 use protocol::v1::FrameworkInfo;
 use protocol::v1::scheduler::call::{Subscribe, Type};
 use protocol::v1::scheduler::{Call, Event};
-
-pub(crate) use config::Config;
-use leader::Locator;
-use session::{End, Session};
 
 use crate::runtime::lifecycle::{Command, Commands};
 
@@ -31,6 +24,39 @@ pub(crate) enum Notice {
     Event(Box<Event>),
 }
 
+/// `mesos.Credential`. The secret is bytes, as it was in early jars.
+#[derive(prost::Message)]
+pub(crate) struct Credential {
+    #[prost(string, tag = "1")]
+    principal: String,
+    #[prost(bytes = "vec", tag = "2")]
+    secret: Vec<u8>,
+}
+
+pub(crate) fn config(master: &str, credential: Option<Credential>) -> Result<Config> {
+    let config = Config::for_masters(master)?;
+    match credential {
+        Some(it) => config.with_credential(&it.principal, &it.secret),
+        None => Ok(config),
+    }
+}
+
+/// Passes a session's notices to the callback thread, and hides a resubscription.
+fn forward(notices: Sender<Notice>) -> impl Fn(session::Notice) + Send + 'static {
+    move |notice| {
+        let _ = notices.send(match notice {
+            session::Notice::Resubscribed => return,
+            session::Notice::Disconnected => Notice::Disconnected,
+            session::Notice::Event(event) => {
+                if let Some(error) = &event.error {
+                    tracing::error!(error = error.message, "the scheduler session has failed");
+                }
+                Notice::Event(event)
+            }
+        });
+    }
+}
+
 /// Runs the session of a `MesosSchedulerDriver`.
 pub(crate) async fn run_driver(
     config: Config,
@@ -38,10 +64,8 @@ pub(crate) async fn run_driver(
     mut commands: Commands<Call>,
     notices: Sender<Notice>,
 ) {
-    let mut session = Session::new(&config, Locator::new(&config), subscribe, notices.clone());
-    while session.run(&mut commands).await == End::Disconnected {
-        let _ = notices.send(Notice::Disconnected);
-    }
+    let mut session = Session::new(&config, Locator::new(&config), subscribe, forward(notices));
+    session.persist(&mut commands).await;
 }
 
 /// Runs the sessions of a `V1Mesos`, or of a `V0Mesos`, which always subscribes as `fixed_framework`.
@@ -63,7 +87,8 @@ pub(crate) async fn run_v1(
             if let Some(framework) = &fixed_framework {
                 subscribe.framework_info = framework.clone();
             }
-            let mut session = Session::new(&config, locator.clone(), subscribe, notices.clone());
+            let mut session =
+                Session::new(&config, locator.clone(), subscribe, forward(notices.clone()));
             end = session.run(&mut commands).await;
             if let Some(framework) = &mut fixed_framework {
                 if end != End::Disconnected {
@@ -89,6 +114,3 @@ async fn next_subscribe(commands: &mut Commands<Call>) -> Option<Subscribe> {
         tracing::warn!("dropping {}: the scheduler is not subscribed", call.r#type().as_str_name());
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -1,31 +1,70 @@
-//! Client TLS, configured by the `LIBPROCESS_SSL_*` variables.
+//! Client TLS, configured by the `LIBPROCESS_SSL_*` variables or with the CA of a cluster.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail, ensure};
 use http_client::tls::{AnyServer, Policy};
+use protocol::tls::{Authorities, Trust};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 
-use crate::runtime::env;
+use crate::env::{self, Setting};
 
 /// The daemons' variable. Mesos's `VERIFY_SERVER_CERT=false` is only its default, and does not turn verification off.
 const SKIP_VERIFY: &str = "MESOLITH_SSL_INSECURE_SKIP_VERIFY";
 
 #[derive(Clone)]
-pub(crate) struct Tls {
-    connector: TlsConnector,
+pub struct Tls {
+    /// Called for every connection, because a CA can be rotated.
+    connector: Arc<dyn Fn() -> Result<TlsConnector> + Send + Sync>,
     /// Whether a failed handshake is followed by a plaintext connection.
     pub(super) allows_downgrade: bool,
 }
 
+impl From<TlsConnector> for Tls {
+    fn from(connector: TlsConnector) -> Self {
+        Self { connector: Arc::new(move || Ok(connector.clone())), allows_downgrade: false }
+    }
+}
+
 impl Tls {
+    /// Trusts only the certificates in the PEM text `ca`, or else the public CAs. `own` is a client certificate and its key.
+    pub fn trusting(ca: Option<Setting>, own: Option<(PathBuf, PathBuf)>) -> Result<Self> {
+        let own =
+            text("CERT_FILE").map(PathBuf::from).zip(text("KEY_FILE").map(PathBuf::from)).or(own);
+        let connector = move || -> Result<TlsConnector> {
+            let authorities = match &ca {
+                Some(ca) => {
+                    let all: Vec<_> =
+                        CertificateDer::pem_slice_iter(ca.read()?.as_bytes()).flatten().collect();
+                    ensure!(!all.is_empty(), "the CA has no valid certificate in PEM");
+                    Authorities::from_certificates(all)
+                }
+                None => Authorities::load(None, None)?,
+            };
+            let own = own.as_ref().map(|(certificate, key)| (&**certificate, &**key));
+            Ok(Trust::new(&authorities, own)?.connector)
+        };
+        connector()?;
+        Ok(Self { connector: Arc::new(connector), allows_downgrade: false })
+    }
+
+    pub(crate) fn is_enabled() -> Result<bool> {
+        flag("ENABLED")
+    }
+
+    /// Returns whether the `LIBPROCESS_SSL_*` variables decide which servers are trusted.
+    pub(crate) fn has_own_trust() -> Result<bool> {
+        let has_ca = text("CA_FILE").or_else(|| text("CA_DIR")).is_some();
+        Ok(flag("ENABLED")? && (has_ca || env::flag(SKIP_VERIFY)?))
+    }
+
     /// Returns `None` unless `LIBPROCESS_SSL_ENABLED` is true.
-    pub(crate) fn from_env() -> Result<Option<Self>> {
+    pub fn from_env() -> Result<Option<Self>> {
         if !flag("ENABLED")? {
             return Ok(None);
         }
@@ -50,7 +89,7 @@ impl Tls {
             _ => bail!("LIBPROCESS_SSL_CERT_FILE and LIBPROCESS_SSL_KEY_FILE must be set together"),
         };
         let connector = TlsConnector::from(Arc::new(config));
-        Ok(Some(Self { connector, allows_downgrade: flag("SUPPORT_DOWNGRADE")? }))
+        Ok(Some(Self { allows_downgrade: flag("SUPPORT_DOWNGRADE")?, ..Self::from(connector) }))
     }
 
     pub(super) async fn connect(
@@ -60,7 +99,8 @@ impl Tls {
     ) -> Result<TlsStream<TcpStream>> {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())?;
-        self.connector.connect(name, stream).await.context("TLS handshake failed")
+        let connector = (self.connector)()?;
+        connector.connect(name, stream).await.context("TLS handshake failed")
     }
 }
 
