@@ -7,7 +7,6 @@ use http::StatusCode;
 use http::header::AUTHORIZATION;
 use mesolith_framework::Config;
 use mesolith_framework::config::Masters;
-use mesolith_framework::env::Setting;
 use mesolith_framework::transport::client::Endpoint;
 use platform_state::audit::REASON_HEADER;
 
@@ -28,7 +27,7 @@ impl Leader {
             status.as_u16()
         );
         endpoint.tls = trust::trust().map(|it| it.connector.clone().into());
-        endpoint.token = trust::token().map(|it| Setting::Value(it.expose()));
+        endpoint.token = trust::renewed_token();
         if let Some(authorization) = trust::authorization(&leader) {
             endpoint.headers.insert(AUTHORIZATION, authorization.try_into()?);
         }

@@ -8,6 +8,7 @@ use clap::error::ErrorKind;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use contexts::Context;
 use identity::token::Bearer;
+use mesolith_framework::env::Setting;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use platform_state::audit::TEXT_CHARS_MAX;
 use protocol::access::Credential;
@@ -23,6 +24,8 @@ use crate::say::chain;
 static TRUST: OnceLock<Trust> = OnceLock::new();
 static CREDENTIAL: OnceLock<Credential> = OnceLock::new();
 static TOKEN: OnceLock<Bearer> = OnceLock::new();
+/// The regular file that `TOKEN` came from, in which it may be renewed.
+static TOKEN_FILE: OnceLock<PathBuf> = OnceLock::new();
 /// The percent-encoded `--reason`, which every request carries.
 pub(crate) static REASON: OnceLock<String> = OnceLock::new();
 
@@ -185,6 +188,11 @@ impl TrustFlags {
             let own = own.as_ref().map(|(certificate, key)| (&**certificate, &**key));
             let _ = TRUST.set(Trust::new(&authorities, own)?);
         }
+        let named = self.token_text.as_deref().and_then(|it| it.strip_prefix("file://"));
+        let file = self.token_file.clone().or_else(|| named.map(PathBuf::from));
+        if let Some(file) = file.filter(|it| it.is_file()) {
+            let _ = TOKEN_FILE.set(file);
+        }
         let saved = context.and_then(|it| it.token.as_ref());
         match (self.token_file, self.credential, set(self.token_text), saved) {
             (Some(path), ..) => drop(TOKEN.set(read_token(&path)?)),
@@ -241,6 +249,13 @@ pub(super) fn token() -> Option<&'static Bearer> {
     token.filter(|_| credential().is_none())
 }
 
+/// Returns where a command that outlives its token finds the current one.
+pub(super) fn renewed_token() -> Option<Setting> {
+    let (token, is_own) = (token()?, OTHER_CLUSTER.try_with(|_| ()).is_err());
+    let file = TOKEN_FILE.get().filter(|_| is_own).cloned();
+    Some(file.map_or_else(|| Setting::Value(token.expose()), Setting::File))
+}
+
 /// Returns whether the client authenticates with a token, also as the secret of a credential. Only masters verify those.
 pub(super) fn has_token() -> bool {
     token().is_some()
@@ -249,7 +264,8 @@ pub(super) fn has_token() -> bool {
 
 /// Returns the `Authorization` header for a server. An agent never receives a token, which it could use at the masters.
 pub(super) fn authorization(server: &Address) -> Option<String> {
-    let token = token().filter(|_| !server.is_agent()).map(|it| format!("Bearer {}", it.expose()));
+    let current = || renewed_token()?.read().ok().or_else(|| token().map(Bearer::expose));
+    let token = current().filter(|_| !server.is_agent()).map(|it| format!("Bearer {it}"));
     token.or_else(|| credential().map(Credential::header))
 }
 
