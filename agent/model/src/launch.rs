@@ -38,6 +38,17 @@ pub struct ContainerLaunch {
     pub network_of: Option<String>,
     /// The launch message of its task.
     pub message: LaunchMessage,
+    /// The log that stores its output.
+    pub log: Option<WorkloadLog>,
+}
+
+/// The place of a container's output among the stored logs.
+#[derive(Debug, Clone)]
+pub struct WorkloadLog {
+    pub framework_id: String,
+    pub workload: String,
+    /// The id of its task, or of a custom executor.
+    pub source: String,
 }
 
 impl ContainerLaunch {

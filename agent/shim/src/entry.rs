@@ -154,6 +154,9 @@ fn run(
     // Only this process knows the status, so it waits for disk space.
     if may_continue && is_single && exit.killed.is_none() && is_nearly_new(own_process) {
         let record = retry_while_disk_is_full(DISK_FULL_RETRY_DELAY, || directory.add_exit(&exit));
+        // The agent reuses only a directory with nothing but its own files.
+        let _ = std::fs::remove_file(directory.streams());
+        running.finish();
         return record.map(Finished::Reusable);
     }
     retry_while_disk_is_full(DISK_FULL_RETRY_DELAY, || directory.record_exit(&exit))?;

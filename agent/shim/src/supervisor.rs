@@ -20,7 +20,6 @@ use crate::container::program::{self, Started};
 use crate::container::spec::{ShimCommand, Spec};
 use crate::lease::Watch;
 use crate::meter::Meter;
-use crate::recording::Copier;
 use crate::runtime_directory::RuntimeDirectory;
 use crate::slot::{Advance, Slot};
 use crate::switchboard::{Switchboard, connect};
@@ -55,7 +54,6 @@ pub(crate) struct Running {
     pid: Pid,
     slot: Option<Slot>,
     meter: Option<Meter>,
-    copier: Option<Copier>,
     /// The pipe on which a separate init process reports the program's exit status.
     status: Option<File>,
     completion_deadline: Option<Instant>,
@@ -132,7 +130,6 @@ impl Supervisor {
             .ok_or_else(|| io::Error::other("cannot find the container's process in /proc"))?;
         let completion_deadline = self.completion_deadline();
         Ok(Running {
-            copier: Copier::of(&self.spec),
             supervisor: self,
             process,
             pid,
@@ -173,10 +170,8 @@ impl Running {
                 if !reaped.is_empty_tree {
                     process_tree::kill_and_reap_all(self.supervisor.spec.tree.as_ref());
                 }
-                self.copy_output(true);
                 let status = self.status.take().map_or(status, |pipe| program_status(pipe, status));
-                let lost =
-                    crate::results::keep(&self.supervisor.spec).err().filter(|_| status == 0);
+                let lost = self.keep_results().err().filter(|_| status == 0);
                 let status = if lost.is_some() { FAILED } else { status };
                 let killed = self.killing.map(|killing| killing.reason);
                 let accounting = self.meter.as_mut().map(|meter| Box::new(meter.finish(status)));
@@ -189,9 +184,7 @@ impl Running {
                 self.lease = None;
                 let failure =
                     (killed == Some(KillReason::LeaseEnded)).then(|| LEASE_ENDED.to_owned());
-                let failure = failure.or(lost.map(|error| {
-                    format!("cannot keep the files of its working directory: {error}")
-                }));
+                let failure = failure.or(lost);
                 let position = self.slot.as_ref().map(|slot| slot.queue.position());
                 let slot_failure =
                     self.slot.as_mut().and_then(|slot| slot.finish(&self.supervisor.spec));
@@ -210,9 +203,7 @@ impl Running {
             if let Some(slot) = &mut self.slot {
                 slot.settle(&self.supervisor.spec, self.pid, &mut self.process);
             }
-            self.copy_output(false);
-            let sample = self.meter.as_ref().and_then(Meter::next_sample);
-            self.wait(sample.or(self.copier.as_ref().map(Copier::next_copy)))?;
+            self.wait(self.meter.as_ref().and_then(Meter::next_sample))?;
             self.read_signals()?;
             self.read_commands()?;
             self.relay();
@@ -222,10 +213,23 @@ impl Running {
         }
     }
 
-    fn copy_output(&mut self, has_exited: bool) {
-        if let Some(copier) = &mut self.copier {
-            copier.update(&self.supervisor.spec, has_exited);
+    /// Completes the stored output of an exited program before its status is sent, and keeps a job's files. Returns what a job
+    /// has lost.
+    fn keep_results(&mut self) -> Result<(), String> {
+        let spec = &self.supervisor.spec;
+        let is_complete = self
+            .switchboard
+            .as_mut()
+            .filter(|_| spec.stored_log.is_some())
+            .is_none_or(Switchboard::drain);
+        crate::results::keep(spec)
+            .map_err(|error| format!("cannot keep the files of its working directory: {error}"))?;
+        if spec.is_job && !is_complete {
+            return Err(
+                "cannot write its output to the sandbox; the agent's disk may be full".into()
+            );
         }
+        Ok(())
     }
 
     /// Leaves the remaining processes of a session that was not killed to its parent, after relaying their early output.
@@ -274,9 +278,6 @@ impl Running {
     fn deliver(&mut self, mut exit: Exit) -> io::Result<Exit> {
         self.has_exited = true;
         (self.parent, self.completion_deadline) = (None, None);
-        if self.supervisor.spec.stored_log.is_some() {
-            self.switchboard.iter_mut().for_each(Switchboard::drain);
-        }
         let mut deadline = None;
         while self.switchboard.as_mut().is_some_and(Switchboard::owes_output) {
             if self.killing.take().is_some() && self.supervisor.spec.awaits_owner {

@@ -105,7 +105,7 @@ impl EventLoop {
     /// Processes the inputs and the expired timers, and submits their events to the checkpoint.
     fn transition(&mut self, inputs: Vec<Input>) -> Result<(), CheckpointError> {
         for input in &inputs {
-            self.usage.observe(input);
+            self.usage.observe(&self.data.read().state, input);
         }
         let shortages = admit(&inputs, &self.data.read().state, &mut self.log);
         let modules = Arc::clone(&self.modules);

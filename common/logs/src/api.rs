@@ -44,7 +44,7 @@ impl Stream {
 #[schemars(rename = "LogQuery")]
 pub struct Query {
     /// Services such as `/shop/web`, groups such as `/shop/`, jobs such as `shop.report`, or the start of their names
-    /// such as `shop.*`. They need not exist any more.
+    /// such as `shop.*`. A namespace's framework is `/shop/framework:NAME`. They need not exist any more.
     pub workloads: Vec<String>,
     /// Empty for `stdout` and `stderr`.
     pub streams: Vec<Stream>,

@@ -7,10 +7,14 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use task_usage::names::is_framework;
+
 use crate::api::Stream;
 
 /// Stands for the framework in the paths of the ingress's logs.
 const INGRESS: &str = "ingress";
+/// Stands for the framework in the paths of the logs of namespaces' frameworks, which outlast a framework's id.
+const FRAMEWORKS: &str = "frameworks";
 /// An empty file in a log, with the modification time of the newest segment that retention has deleted.
 pub(crate) const DELETION_MARK: &str = "deleted";
 /// A segment of this size receives no further block.
@@ -28,15 +32,19 @@ pub struct Log {
 }
 
 impl Log {
-    /// Locates the log that has a stream of a workload. The ingress's streams ignore the `framework`.
+    /// Locates the log that has a stream of a workload. Only the output of a service or job depends on the `framework`.
     pub fn of(root: &Path, framework: &str, workload: &str, stream: Stream) -> Self {
         let kind = kind_of(stream);
         let name = format!("{}.{}", workload.replace('/', "~"), extension(kind));
-        let owner = if kind == Stream::Stdout { framework } else { INGRESS };
+        let owner = match kind {
+            Stream::Stdout if is_framework(workload) => FRAMEWORKS,
+            Stream::Stdout => framework,
+            _ => INGRESS,
+        };
         Self { directory: root.join(owner).join(&name), name, workload: workload.to_owned(), kind }
     }
 
-    /// Lists the logs of a framework's workloads, and those of the ingress.
+    /// Lists the logs of a framework's workloads, and those of the ingress and of namespaces' frameworks.
     pub fn list(root: &Path, framework: &str) -> io::Result<Vec<Self>> {
         let mut all = Self::all(root)?;
         all.retain(|log| log.belongs_to(framework));
@@ -56,10 +64,11 @@ impl Log {
         Ok(all)
     }
 
-    /// Returns whether it is a log of this framework, or of the ingress.
+    /// Returns whether it is a log of this framework, of the ingress or of a namespace's framework.
     pub fn belongs_to(&self, framework: &str) -> bool {
         let owner = self.directory.iter().nth_back(1);
-        self.kind != Stream::Stdout || owner.is_some_and(|owner| owner == framework)
+        self.kind != Stream::Stdout
+            || owner.is_some_and(|owner| owner == framework || owner == FRAMEWORKS)
     }
 }
 

@@ -1,4 +1,4 @@
-//! The logs of services and jobs. On each host, all tasks of a workload append to one log, which outlasts them.
+//! The logs of services, jobs and namespaces' frameworks. On each host, all tasks of a workload append to one log, which outlasts them.
 //!
 //! Shims [`mod@write`] it, agents [`read`] it, and masters [`merge`] the agents' excerpts into the pages of the [`api`].
 #![forbid(unsafe_code)]

@@ -202,3 +202,17 @@ fn a_writer_continues_after_expiry_and_reports_lost_lines() {
     let lines = host.lines(|_| ());
     assert!(lines[0].starts_with("mesolith: cannot store 2 lines") && lines[1..] == ["new"]);
 }
+
+#[test]
+fn the_log_of_a_namespaces_framework_is_read_like_a_services_whatever_its_id() {
+    let host = Host::new();
+    host.append("/shop/framework:dask", 10, "worker", "own\n");
+    host.append("/bank/framework:dask", 20, "worker", "foreign\n");
+    let read = |created| {
+        host.lines(|request| {
+            request.framework = "another".into();
+            request.namespaces = Some([("shop".to_owned(), created)].into());
+        })
+    };
+    assert_eq!([read(10), read(11)], [vec!["own"], vec![]]);
+}

@@ -31,6 +31,12 @@ impl Key {
         Self { framework: framework.to_owned(), workload, instance: names::short_name(executor) }
     }
 
+    /// Replaces the workload with the one that a namespace's framework is listed as.
+    #[must_use]
+    pub fn in_framework(self, workload: Option<String>) -> Self {
+        Self { workload: workload.unwrap_or(self.workload), ..self }
+    }
+
     /// Names the receiver of requests. `uuid` is empty if they reached no instance.
     pub fn of_requests(service: &str, uuid: &str) -> Self {
         let instance =

@@ -22,7 +22,7 @@ pub struct Selection {
     pub until: u64,
     pub step_ms: u64,
     pub by: Grouping,
-    /// The id of the built-in scheduler's framework. Only its tasks have a workload.
+    /// The id of the built-in scheduler's framework. Only its tasks and those of namespaces' frameworks have a workload.
     pub framework: String,
     /// Limits the rows to what a principal may view.
     pub scope: Option<Scope>,
@@ -69,7 +69,7 @@ impl Selection {
     pub fn select(&self, mut key: Key) -> Option<Key> {
         if key.framework == self.framework {
             key.framework.clear();
-        } else if !key.framework.is_empty() {
+        } else if !key.framework.is_empty() && !names::is_framework(&key.workload) {
             key.workload.clear();
         }
         // The containers of a pod are measured together.

@@ -158,6 +158,29 @@ fn a_member_sees_its_namespace_since_its_creation_and_no_other_framework() {
 }
 
 #[test]
+fn a_member_sees_its_namespaces_frameworks() {
+    let store = Store::new(Path::new("/nonexistent"), BYTES_MAX);
+    let key = |namespace| {
+        let workload = task_usage::names::framework_workload(namespace, "dask");
+        Key::of_executor(namespace, "worker").in_framework(Some(workload))
+    };
+    let current = frame(START, INTERVAL_MS, [key("red"), key("blue")]);
+    for (name, expected) in [("", 1), ("red/dask", 1), ("worker", 1), ("blue", 0)] {
+        let scope =
+            Some(Scope { namespaces: [("red".to_owned(), 0)].into(), workloads: Vec::new() });
+        let selection = Selection { scope, ..selection(name, DAY_MS, 1, Grouping::Instance) };
+        let mut table = Table::default();
+        table.merge(
+            selection.by,
+            "host",
+            store.read(&selection, &current).expect("readable").into_rows(),
+        );
+        let names: Vec<_> = table.into_series().into_iter().map(|it| it.workload).collect();
+        assert_eq!(names, vec!["/red/framework:dask"; expected], "{name}");
+    }
+}
+
+#[test]
 fn requests_at_an_ingress_host_join_their_instance() {
     let store = Store::new(Path::new("/nonexistent"), BYTES_MAX);
     let (selection, mut table) =

@@ -1,5 +1,10 @@
-//! The names that people use for the tasks of services and jobs. The web UI's `shortName` follows the same rules.
+//! The names that people use for workloads and their tasks. The web UI's `shortName` follows the same rules.
 
+/// The start of the principal that owns a namespace's frameworks and volumes.
+pub const NAMESPACE_PREFIX: &str = "namespace:";
+/// Separates a namespace from the name of one of its frameworks. No service's id has a colon.
+const FRAMEWORK_MARK: &str = "/framework:";
+const FRAMEWORK_NAME_LENGTH: usize = 100;
 const UUID_LENGTH: usize = 36;
 /// How many of the last digits of an instance's UUID are in its name. They are random.
 const SUFFIX_LENGTH: usize = 6;
@@ -49,7 +54,34 @@ pub fn short_name(id: &str) -> String {
 /// Returns the service, such as `/prod/web`, or the job, such as `prod.backup`, that an id belongs to.
 pub fn workload_of(id: &str) -> Option<String> {
     let job = split_job(id).map(|(job, _)| job.to_owned());
-    job.or_else(|| Some(format!("/{}", split_instance(id)?.0.replace('_', "/"))))
+    let workload = job.or_else(|| Some(format!("/{}", split_instance(id)?.0.replace('_', "/"))));
+    workload.filter(|workload| !is_framework(workload))
+}
+
+/// Returns the workload that a namespace's framework is listed as: `/prod/framework:dask`. It is a valid file name too.
+pub fn framework_workload(namespace: &str, name: &str) -> String {
+    let plain = |text: &str| -> String {
+        let kept =
+            |it: char| if it.is_ascii_alphanumeric() || "._".contains(it) { it } else { '-' };
+        text.chars().take(FRAMEWORK_NAME_LENGTH).map(kept).collect()
+    };
+    format!("/{}{FRAMEWORK_MARK}{}", plain(namespace), plain(name))
+}
+
+/// Returns the [`framework_workload`] for the fields of a `FrameworkInfo`, if its principal is a namespace's.
+pub fn of_framework(principal: &str, name: &str) -> Option<String> {
+    Some(framework_workload(principal.strip_prefix(NAMESPACE_PREFIX)?, name))
+}
+
+/// Returns the [`framework_workload`] that a name such as `prod/dask` can stand for.
+pub fn framework_named(name: &str) -> Option<String> {
+    let (namespace, name) = name.trim_start_matches('/').split_once('/')?;
+    Some(framework_workload(namespace, name))
+}
+
+/// Returns whether a workload is a namespace's framework.
+pub fn is_framework(workload: &str) -> bool {
+    workload.contains(FRAMEWORK_MARK)
 }
 
 /// Returns whether a name has the form of the id or the short name of one of a workload's tasks.
@@ -71,6 +103,7 @@ pub fn selects(name: &str, workload: &str) -> bool {
         None => workload.strip_prefix(name).map(|rest| (rest, '.')),
     };
     rest.is_some_and(|(rest, separator)| rest.is_empty() || rest.starts_with(separator))
+        || is_framework(workload) && framework_named(name).is_some_and(|named| named == workload)
 }
 
 #[cfg(test)]
@@ -96,6 +129,20 @@ mod tests {
                 assert_eq!(has_task, [workload == Some(owner); 2], "{owner} {name}");
             }
         }
+    }
+
+    #[test]
+    fn a_framework_is_a_workload_that_no_task_id_can_claim() {
+        let workload = of_framework("namespace:prod", "Spark ~/π").expect("a namespace's");
+        assert_eq!(workload, "/prod/framework:Spark----");
+        assert_eq!(of_framework("prod", "spark"), None);
+        let names = ["prod", "prod/Spark ~/π", &workload, "pro", "prod/Spark", "Spark ~/π"];
+        assert_eq!(
+            names.map(|name| selects(name, &workload)),
+            [true, true, true, false, false, false]
+        );
+        let forged = "prod_framework:dask.instance-0199c1f2-7a10-7000-8000-1c2d3e3f2a91";
+        assert_eq!(workload_of(forged), None);
     }
 
     #[test]

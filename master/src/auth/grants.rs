@@ -68,7 +68,7 @@ impl Access {
             Standing::Identity(namespace, created_at) => with(Some(NOTHING.clone()))
                 .with_creation_times([(namespace.clone(), created_at.0)])
                 .with_identity_of(namespace),
-            Standing::Framework(acls) => with(Some(acls)),
+            Standing::Framework(acls) => with(Some(acls)).with_own_frameworks(),
             Standing::Limited(namespaces) => {
                 let acls = match self.acls(principal) {
                     // A module decides for each principal, so its default is deliberate.

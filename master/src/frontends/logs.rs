@@ -5,12 +5,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::StreamExt;
+use history::resolve::framework_workload;
 use http::Response;
 use http::request::Parts;
 use platform_state::logs::Command;
 use protocol::access::{Action, Rights};
+use scheduler_api::Relation;
 use statemachine::State;
 use statemachine::agent::Agent;
+use statemachine::framework::Framework;
 use statemachine::task::Task;
 use task_logs::api::{Destination, Page, Query};
 use task_logs::filter::Tail;
@@ -101,6 +104,8 @@ pub(crate) async fn read(
         let (number, host) = (agent.id.0, &*agent.description.hostname);
         let running = || {
             let own = tasks.iter().filter(|it| it.agent == agent.id && !it.state.is_terminal());
+            // The page names only the built-in scheduler's framework.
+            let own = own.filter(|it| Some(it.key.framework) == machines.scheduler.framework);
             own.map(|task| task.key.task.to_string())
         };
         match response {
@@ -168,18 +173,31 @@ fn select_tasks(
     request: &mut Request,
 ) -> Vec<Arc<Task>> {
     let (state, mut selected) = (&machines.cluster.state, Vec::new());
-    let Some(own) = machines.scheduler.framework.and_then(|id| state.frameworks.get(&id)) else {
-        return selected;
+    let own = machines.scheduler.framework.and_then(|id| state.frameworks.get(&id));
+    request.framework = own.map_or_default(|own| own.wire_id.to_string());
+    let is_member = request.namespaces.is_some();
+    let is_hidden = |framework: &Framework, task: &Task| {
+        is_member && Relation::of_task(permissions, framework, task).is_none()
     };
-    request.framework = own.wire_id.to_string();
-    for task in state.tasks.values().filter(|it| it.key.framework == own.id).chain(&own.completed) {
-        if workload_of(&task.key.task).is_none_or(|it| request.since(&it).is_none()) {
+    let removed = state.completed_frameworks.iter().map(|removed| &removed.framework);
+    for framework in state.frameworks.values().chain(removed) {
+        let is_built_in = machines.scheduler.framework == Some(framework.id);
+        if !is_built_in
+            && framework_workload(framework).is_none_or(|it| request.since(&it).is_none())
+        {
             continue;
         }
-        if request.namespaces.is_some() && permissions.predates_namespace(task) {
-            request.query.except_tasks.insert(task.key.task.to_string());
-        } else {
-            selected.push(task.clone());
+        for task in state.tasks_of(framework.id).chain(&framework.completed) {
+            if is_built_in
+                && workload_of(&task.key.task).is_none_or(|it| request.since(&it).is_none())
+            {
+                continue;
+            }
+            if !is_hidden(framework, task) {
+                selected.push(task.clone());
+            } else if is_built_in {
+                request.query.except_tasks.insert(task.key.task.to_string());
+            }
         }
     }
     selected

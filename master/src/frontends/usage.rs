@@ -112,7 +112,7 @@ pub(crate) async fn collect(
     Ok(Usage { since, until, step_ms, series, missing, truncated, connections })
 }
 
-/// Names the framework of each series that has one. Only a principal that may view everything gets such series.
+/// Names the framework of each series that has one. A member gets such series only of its namespaces' frameworks.
 fn name_frameworks(state: &State, all: &mut [Series]) {
     let mut names = BTreeMap::new();
     for series in all.iter_mut().filter(|series| !series.framework_id.is_empty()) {

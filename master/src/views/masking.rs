@@ -1,8 +1,11 @@
-//! Masks the parts of a definition that the views of its tasks repeat. They omit the command and the environment.
+//! Masks the parts of a definition that the views of tasks, executors and frameworks repeat. A task's omit its command.
 
 use prost::Message;
 use protocol::redact::MASK;
-use protocol::v1::{ContainerInfo, ExecutorInfo, Labels, TaskInfo};
+use protocol::v1::{
+    CommandInfo, ContainerInfo, DiscoveryInfo, ExecutorInfo, FrameworkInfo, Labels, TaskInfo,
+};
+use statemachine::framework::Description;
 use statemachine::task::{Executor, Task};
 
 use crate::wire::convert::decode_own;
@@ -12,28 +15,47 @@ pub(super) fn masked(task: &Task) -> Task {
     let mut info: TaskInfo = decode_own(&task.payload);
     info.container.iter_mut().for_each(mask_container);
     mask_labels(info.labels.as_mut());
-    if let Some(discovery) = &mut info.discovery {
-        mask_labels(discovery.labels.as_mut());
-        for port in discovery.ports.iter_mut().flat_map(|all| &mut all.ports) {
-            mask_labels(port.labels.as_mut());
-        }
-    }
+    info.discovery.iter_mut().for_each(mask_discovery);
     if let Some(check) = &mut info.health_check {
         mask(check.http.iter_mut().flat_map(|http| &mut http.path));
-        if let Some(command) = &mut check.command {
-            command.environment = None;
-            mask(command.arguments.iter_mut().chain(&mut command.value));
-        }
+        check.command.iter_mut().for_each(mask_command);
     }
     Task { payload: info.encode_to_vec().into(), ..task.clone() }
 }
 
-/// Returns the executor of a pod as the viewers of its namespace may read it.
+/// Returns an executor as the viewers of its namespace may read it.
 pub(super) fn masked_executor(executor: &Executor) -> Executor {
     let mut info: ExecutorInfo = decode_own(&executor.payload);
     info.container.iter_mut().for_each(mask_container);
+    info.command.iter_mut().for_each(mask_command);
+    info.discovery.iter_mut().for_each(mask_discovery);
     mask_labels(info.labels.as_mut());
+    info.data = None;
     Executor { payload: info.encode_to_vec().into(), ..executor.clone() }
+}
+
+/// Returns a framework's description as the viewers of its namespace may read it.
+pub(super) fn masked_description(description: &Description) -> Description {
+    let mut info: FrameworkInfo = decode_own(&description.payload);
+    mask_framework(&mut info);
+    Description { payload: info.encode_to_vec().into(), ..description.clone() }
+}
+
+pub(super) fn mask_framework(info: &mut FrameworkInfo) {
+    mask_labels(info.labels.as_mut());
+}
+
+fn mask_command(command: &mut CommandInfo) {
+    command.environment = None;
+    let uris = command.uris.iter_mut().map(|uri| &mut uri.value);
+    mask(command.arguments.iter_mut().chain(&mut command.value).chain(uris));
+}
+
+fn mask_discovery(discovery: &mut DiscoveryInfo) {
+    mask_labels(discovery.labels.as_mut());
+    for port in discovery.ports.iter_mut().flat_map(|all| &mut all.ports) {
+        mask_labels(port.labels.as_mut());
+    }
 }
 
 fn mask_container(container: &mut ContainerInfo) {

@@ -13,6 +13,8 @@ pub(crate) mod response;
 pub(crate) mod roles;
 mod sum;
 #[cfg(test)]
+mod tenant_tests;
+#[cfg(test)]
 mod tests;
 
 use statemachine::agent::Agent;

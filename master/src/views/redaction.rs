@@ -3,20 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use platform_state::namespaces::{prefix_of, prefix_of_task};
+use platform_state::namespaces::prefix_of;
 use prost::Message;
 use protocol::access::{Action, runs_as, user_of};
 use protocol::v1::master::Event;
 use protocol::v1::master::response::get_agents;
-use protocol::v1::{ExecutorInfo, FrameworkInfo, TaskInfo};
+use protocol::v1::{ExecutorInfo, FrameworkInfo};
+use scheduler_api::Relation;
 use statemachine::agent::{Agent, Lingering};
 use statemachine::framework::{CompletedFramework, Description, Framework};
-use statemachine::framework_capability::EVACUATES_TASKS;
 use statemachine::offer::Offer;
 use statemachine::resources::Resources;
 use statemachine::task::{Executor, Task};
-use statemachine::{AgentId, FrameworkId, OperatorMessage, Role, State, Time};
-use task_launch::LaunchMessage;
+use statemachine::{AgentId, FrameworkId, OperatorMessage, Role, State};
 
 use crate::auth::Permissions;
 use crate::views::{masking, operator};
@@ -51,11 +50,11 @@ impl Permissions {
         // A definition from before its namespace can have any role.
         let mut serving = BTreeSet::new();
         for task in state.tasks.values() {
-            if let Some(framework) =
-                known(task.key.framework).filter(|it| self.can_view_task(it, task))
+            if let Some(shown) =
+                known(task.key.framework).and_then(|it| self.view_of_task(it, task))
             {
-                if let Some(masked) = self.masked(framework, task) {
-                    visible.tasks.insert(task.key.clone(), masked);
+                if !Arc::ptr_eq(&shown, task) {
+                    visible.tasks.insert(task.key.clone(), shown);
                 }
                 serving.insert(task.key.framework);
             } else {
@@ -65,13 +64,15 @@ impl Permissions {
             }
         }
         for (key, executor) in &state.executors {
-            if !known(key.framework).is_some_and(|it| self.can_view_executor(it, executor)) {
+            if let Some(shown) =
+                known(key.framework).and_then(|it| self.view_of_executor(it, executor))
+            {
+                visible.executors.insert(key.clone(), shown);
+            } else {
                 visible.executors.remove(key);
                 let held =
                     executor.holds.then(|| (executor.role.clone(), executor.resources.clone()));
                 hidden.entry(key.agent).or_default().extend(held);
-            } else if known(key.framework).is_some_and(|it| self.masks_executor(it, executor)) {
-                visible.executors.insert(key.clone(), Arc::new(masking::masked_executor(executor)));
             }
         }
         for key in state
@@ -123,17 +124,20 @@ impl Permissions {
         let is_visible = match message {
             OperatorMessage::TaskAdded(task) | OperatorMessage::TaskUpdated(task, _) => {
                 let framework = known(&task.key.framework)?;
-                if let Some(added) = &mut event.task_added
-                    && let Some(masked) = self.masked(framework, task)
+                let shown = self.view_of_task(framework, task)?;
+                if let Some(added) =
+                    event.task_added.as_mut().filter(|_| !Arc::ptr_eq(&shown, task))
                 {
-                    added.task = protocol::redact::redacted(task::write(state, framework, &masked));
+                    added.task = protocol::redact::redacted(task::write(state, framework, &shown));
                 }
-                self.can_view_task(framework, task)
+                true
             }
             OperatorMessage::FrameworkAdded(id) | OperatorMessage::FrameworkUpdated(id) => {
-                known(id).is_some_and(|it| self.can_view_framework(it))
+                self.filter_framework(known(id)?, &mut event)
             }
-            OperatorMessage::FrameworkRemoved(framework) => self.can_view_framework(framework),
+            OperatorMessage::FrameworkRemoved(framework) => {
+                self.filter_framework(framework, &mut event)
+            }
             OperatorMessage::AgentAdded(_) => {
                 self.redact_added(event.agent_added.as_mut().map(|added| &mut added.agent));
                 true
@@ -143,8 +147,28 @@ impl Permissions {
         is_visible.then_some(event)
     }
 
-    /// Checks whether the principal may view a framework.
-    pub(crate) fn can_view_framework(&self, framework: &Framework) -> bool {
+    /// Masks the framework in an event for a viewer, and returns whether the principal may view it.
+    fn filter_framework(&self, framework: &Framework, event: &mut Event) -> bool {
+        if self.masks_framework(framework) {
+            let added = event.framework_added.iter_mut().map(|it| &mut it.framework.framework_info);
+            let updated =
+                event.framework_updated.iter_mut().map(|it| &mut it.framework.framework_info);
+            let removed = event.framework_removed.iter_mut().map(|it| &mut it.framework_info);
+            added.chain(updated).chain(removed).for_each(masking::mask_framework);
+        }
+        self.can_view_framework(framework)
+    }
+
+    fn can_view_framework(&self, framework: &Framework) -> bool {
+        self.acls_show_framework(framework) || Relation::of_framework(self, framework).is_some()
+    }
+
+    fn masks_framework(&self, framework: &Framework) -> bool {
+        Relation::of_framework(self, framework) == Some(Relation::Viewer)
+            && !self.acls_show_framework(framework)
+    }
+
+    pub(crate) fn acls_show_framework(&self, framework: &Framework) -> bool {
         self.may(Action::ViewFrameworks, Some(runs_as(None, &framework.description.user)))
     }
 
@@ -153,57 +177,23 @@ impl Permissions {
         framework.description.roles.iter().any(|it| self.is_member_of(prefix_of(it)))
     }
 
-    /// Checks whether a task or executor belongs to one of the principal's namespaces. The framework is one that the
-    /// built-in scheduler runs, or ran.
-    fn is_own(&self, framework: &Framework, id: &str) -> bool {
-        framework.description.capabilities.has(EVACUATES_TASKS)
-            && prefix_of_task(id).is_some_and(|it| self.is_member_of(it))
-    }
-
-    /// Checks whether a task is from an earlier owner of its namespace's name. A namespace takes over only the
-    /// unconfined tasks that have not completed when it is created.
-    pub(crate) fn predates_namespace(&self, task: &Task) -> bool {
-        let created_at =
-            Time(prefix_of_task(&task.key.task).map_or(0, |it| self.creation_time(it)));
-        let is_confined = || {
-            let info: TaskInfo = decode_own(&task.payload);
-            LaunchMessage::of(&info, None).is_ok_and(|it| it.is_confined)
-        };
-        task.launched_at < created_at
-            && (task.completed_at.is_some_and(|at| at < created_at) || is_confined())
-    }
-
-    fn can_view_task(&self, framework: &Framework, task: &Task) -> bool {
+    /// Returns a task as the principal may view it.
+    fn view_of_task(&self, framework: &Framework, task: &Arc<Task>) -> Option<Arc<Task>> {
         let user = || task::user(&decode_own(&task.payload)).map(str::to_owned);
-        self.is_own(framework, &task.key.task) && !self.predates_namespace(task)
-            || self.can_view_as(Action::ViewTasks, framework, user)
+        let by_acls = || self.can_view_as(Action::ViewTasks, framework, user);
+        view(task, Relation::of_task(self, framework, task), by_acls, masking::masked)
     }
 
-    /// Returns the masked form of a task that the principal may view only as a viewer of its namespace.
-    fn masked(&self, framework: &Framework, task: &Task) -> Option<Arc<Task>> {
-        let user = || task::user(&decode_own(&task.payload)).map(str::to_owned);
-        let namespace = prefix_of_task(&task.key.task).filter(|name| self.is_member_of(name))?;
-        if self.is_operator_of(namespace) || self.can_view_as(Action::ViewTasks, framework, user) {
-            return None;
-        }
-        Some(Arc::new(masking::masked(task)))
-    }
-
-    fn can_view_executor(&self, framework: &Framework, executor: &Executor) -> bool {
-        self.is_own(framework, &executor.key.executor)
-            || self.acls_show_executor(framework, executor)
-    }
-
-    /// Returns whether the principal may view an executor only as a viewer of its namespace.
-    fn masks_executor(&self, framework: &Framework, executor: &Executor) -> bool {
-        !prefix_of_task(&executor.key.executor).is_some_and(|name| self.is_operator_of(name))
-            && !self.acls_show_executor(framework, executor)
-    }
-
-    fn acls_show_executor(&self, framework: &Framework, executor: &Executor) -> bool {
+    fn view_of_executor(
+        &self,
+        framework: &Framework,
+        executor: &Arc<Executor>,
+    ) -> Option<Arc<Executor>> {
         let command = || decode_own::<ExecutorInfo>(&executor.payload).command;
         let user = || user_of(command().as_ref()).map(str::to_owned);
-        self.can_view_as(Action::ViewExecutors, framework, user)
+        let by_acls = || self.can_view_as(Action::ViewExecutors, framework, user);
+        let relation = Relation::of_id(self, framework, &executor.key.executor);
+        view(executor, relation, by_acls, masking::masked_executor)
     }
 
     /// Authorizes viewing an object that runs as `user`, or by default as its framework's user.
@@ -214,19 +204,19 @@ impl Permissions {
         user: impl FnOnce() -> Option<String>,
     ) -> bool {
         let of_framework = || runs_as(None, &framework.description.user).to_owned();
-        self.can_view_framework(framework)
+        self.acls_show_framework(framework)
             && (self.may_all(action)
                 || self.may(action, Some(&user().unwrap_or_else(of_framework))))
     }
 
     fn redacted_framework(&self, framework: &Framework) -> Framework {
         let completed =
-            framework.completed.iter().filter(|task| self.can_view_task(framework, task));
-        let completed =
-            completed.map(|task| self.masked(framework, task).unwrap_or_else(|| task.clone()));
+            framework.completed.iter().filter_map(|task| self.view_of_task(framework, task));
         let mut visible = Framework { completed: completed.collect(), ..framework.clone() };
         if !self.can_view_framework(framework) {
             self.hide_roles(&mut visible);
+        } else if self.masks_framework(framework) {
+            visible.description = Arc::new(masking::masked_description(&framework.description));
         }
         visible
     }
@@ -292,10 +282,23 @@ impl Permissions {
     }
 }
 
+/// Returns an object whole, masked for a viewer of its namespace, or not at all.
+fn view<T>(
+    object: &Arc<T>,
+    relation: Option<Relation>,
+    acls_show_it: impl FnOnce() -> bool,
+    masked: fn(&T) -> T,
+) -> Option<Arc<T>> {
+    if matches!(relation, Some(Relation::Operator | Relation::Owner)) || acls_show_it() {
+        return Some(object.clone());
+    }
+    relation.map(|_| Arc::new(masked(object)))
+}
+
 #[cfg(test)]
 mod tests {
     use protocol::access;
-    use protocol::v1::CommandInfo;
+    use protocol::v1::{CommandInfo, TaskInfo};
     use statemachine::offer::Operation;
     use statemachine::testing::{World, command_task, resources};
 

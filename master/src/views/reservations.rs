@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use history::resolve::framework_workload;
 use statemachine::State;
 use statemachine::agent::Agent;
 use statemachine::resources::Name;
@@ -30,7 +31,8 @@ impl Reservations {
                 let key = Key::of_executor(
                     &framework.wire_id,
                     task.executor.as_deref().unwrap_or(&task.key.task),
-                );
+                )
+                .in_framework(framework_workload(framework));
                 let Some(key) =
                     selection.select(key).filter(|key| selection.is_visible(key, u64::MAX))
                 else {

@@ -1,6 +1,6 @@
 // Responses that several pages share. Numeric times are Unix milliseconds.
 
-export type Ability = "audit" | "define" | "log" | "drain" | "reactivate" | "maintenance" | "teardown" | "quota" | "weight";
+export type Ability = "audit" | "cluster" | "define" | "log" | "drain" | "reactivate" | "maintenance" | "teardown" | "quota" | "weight";
 
 export interface Status {
   cluster?: string;

@@ -4,6 +4,7 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { after, before, test } from "node:test";
 import { Cluster, until } from "./cluster.js";
 import { DESKTOP, launch, PHONE, visit } from "./page.js";
+import { Scheduler } from "./scheduler.js";
 
 const FILE = `name: shop
 services:
@@ -142,4 +143,16 @@ test("a rollback is rejected if another release has arrived since its plan", asy
   await button("Confirm").click();
   await see("Nothing was changed");
   assert.equal((await web()).image, "shop:5");
+});
+
+test("members see their namespace's framework, and only an operator tears it down", async (context) => {
+  const scheduler = new Scheduler(cluster, { name: "dask", roles: ["team"] });
+  const { value: id } = await until(() => scheduler.info.id);
+  const viewer = await open(context, VIEWER, `frameworks/${id}?tab=logs`, PHONE);
+  await viewer.see("No stored output.");
+  assert.equal(await viewer.button("Tear down").count(), 0);
+  await viewer.checkLayout("framework-viewer");
+  const operator = await open(context, OPERATOR, `frameworks/${id}?tab=incidents`);
+  await operator.change("Tear down");
+  await cluster.row("frameworks", { framework_id: id, state: "COMPLETED" });
 });

@@ -18,6 +18,8 @@ pub struct Rights {
     creation_times: Option<Arc<BTreeMap<Arc<str>, u64>>>,
     /// The namespace whose frameworks the principal may run and read, without being a member.
     identity_of: Option<Arc<str>>,
+    /// Whether the principal may view the frameworks that run under it.
+    views_own_frameworks: bool,
 }
 
 impl Rights {
@@ -28,11 +30,12 @@ impl Rights {
         namespaces: None,
         creation_times: None,
         identity_of: None,
+        views_own_frameworks: false,
     };
 
     /// Creates the permissions of a principal, or of an unauthenticated client.
     pub fn new(acls: Option<Arc<Acls>>, principal: Option<Arc<str>>) -> Self {
-        Self { acls, principal, namespaces: None, creation_times: None, identity_of: None }
+        Self { acls, principal, ..Self::ALL }
     }
 
     /// Makes the principal a member of namespaces, each with whether it may change it. A member may view a namespace's
@@ -58,6 +61,18 @@ impl Rights {
     #[must_use]
     pub fn with_creation_times(self, times: impl IntoIterator<Item = (Arc<str>, u64)>) -> Self {
         Self { creation_times: Some(Arc::new(times.into_iter().collect())), ..self }
+    }
+
+    /// Lets the principal view the frameworks that run under it. An ACL cannot express that, because frameworks can share a
+    /// Unix user.
+    #[must_use]
+    pub fn with_own_frameworks(self) -> Self {
+        Self { views_own_frameworks: true, ..self }
+    }
+
+    /// Returns whether [`Self::with_own_frameworks`] covers a framework of this principal.
+    pub fn owns_framework(&self, principal: Option<&str>) -> bool {
+        self.views_own_frameworks && principal.is_some() && principal == self.principal()
     }
 
     /// Returns when a namespace of the principal was created, or 0 if that is unknown.

@@ -64,6 +64,7 @@ impl Describer<'_> {
                 .text("framework_id", &*it.wire_id)
                 .roles("roles", &it.description.roles)
                 .optional("framework_principal", it.description.principal.as_deref())
+                .optional("namespace", it.description.tenant.as_ref().map(|own| &*own.namespace))
                 .time("until", it.until),
             Event::ExecutorAdopted(it) => self
                 .executor(&it.key)
@@ -107,6 +108,7 @@ impl Describer<'_> {
                 .text("framework_id", &*it.wire_id)
                 .roles("roles", &it.description.roles)
                 .optional("framework_principal", it.description.principal.as_deref())
+                .optional("namespace", it.description.tenant.as_ref().map(|own| &*own.namespace))
                 .roles("suppressed", &it.suppressed),
             Event::FrameworkResubscribed(it) => self
                 .framework(it.id)

@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use platform_state::namespaces::{prefix_of, prefix_of_job, prefix_of_task};
 use protocol::access::Rights;
 use statemachine::Time;
+use statemachine::framework::Tenant;
+use task_usage::names::is_framework;
 
 use crate::facts::{Fact, Facts};
 use crate::line::Line;
@@ -20,6 +22,8 @@ pub struct Tenancy {
     operated: BTreeSet<String>,
     /// The built-in scheduler's id. Another framework can give its tasks any id.
     framework: Option<String>,
+    /// The ids of the namespaces' own frameworks. Everything about those is visible.
+    frameworks: BTreeSet<String>,
     /// The namespaces' deployments, whose later events name no service.
     deployments: BTreeSet<String>,
 }
@@ -47,10 +51,27 @@ impl Tenancy {
             namespaces: namespaces.collect(),
             operated,
             framework,
+            frameworks: BTreeSet::new(),
             deployments: BTreeSet::new(),
         };
+        tenancy.add_frameworks(&newest.cluster);
         tenancy.add_deployments(&newest.scheduler);
         tenancy
+    }
+
+    fn add_frameworks(&mut self, state: &statemachine::State) {
+        let removed = state.completed_frameworks.iter().map(|removed| &removed.framework);
+        for framework in state.frameworks.values().chain(removed) {
+            let is_own = |it: &Tenant| self.namespaces.get(&*it.namespace) == Some(&it.created_at);
+            if framework.tenant().is_some_and(is_own) {
+                self.frameworks.insert(framework.wire_id.to_string());
+            }
+        }
+    }
+
+    /// Returns whether the framework with an id belongs to one of the namespaces.
+    pub fn has_framework(&self, id: &str) -> bool {
+        self.frameworks.contains(id)
     }
 
     pub(crate) fn add_deployments(&mut self, state: &scheduler_core::State) {
@@ -97,8 +118,13 @@ impl Tenancy {
         if line.event == "SchedulerRegistered" {
             self.framework = fact("framework_id");
         }
-        let verdict =
-            self.judge(&line.event, &line.facts, line.time.as_deref().unwrap_or_default());
+        let time = line.time.as_deref().unwrap_or_default();
+        if matches!(&*line.event, "FrameworkSubscribed" | "FrameworkAdopted")
+            && fact("namespace").is_some_and(|name| self.had(&name, time))
+        {
+            self.frameworks.extend(fact("framework_id"));
+        }
+        let verdict = self.judge(&line.event, &line.facts, time);
         if line.event == "DeploymentStarted" && verdict == Some(true) {
             self.deployments.extend(fact("deployment"));
         }
@@ -106,15 +132,34 @@ impl Tenancy {
             .unwrap_or_else(|| fact("deployment").is_some_and(|it| self.deployments.contains(&it)))
     }
 
-    /// Returns `None` if the facts name no workload. Formatted times have one length, so they compare as text.
+    /// Returns whether a namespace was the client's at a time. Formatted times have one length, so they compare as text.
+    fn had(&self, namespace: &str, time: &str) -> bool {
+        self.namespaces
+            .get(namespace)
+            .is_some_and(|created| time >= moment::text(*created).as_str())
+    }
+
+    /// Returns `None` if the facts name no workload.
     fn judge(&self, event: &str, facts: &Facts, time: &str) -> Option<bool> {
+        let all = || {
+            let facts = facts.0.iter();
+            facts.flat_map(|(name, fact)| fact.texts().iter().map(move |it| (&**name, it.as_str())))
+        };
+        // The ids of a framework's own tasks name no namespace.
+        let names_framework = all().any(|(name, text)| match name {
+            "framework_id" | "framework_ids" => self.has_framework(text),
+            "service" => is_framework(text),
+            _ => false,
+        });
         let mut verdict = None;
-        for (name, text) in facts
-            .0
-            .iter()
-            .flat_map(|(name, fact)| fact.texts().iter().map(move |it| (&**name, it.as_str())))
-        {
+        for (name, text) in all() {
             let namespace = match name {
+                "framework_id" | "framework_ids" if self.has_framework(text) => {
+                    verdict = Some(true);
+                    continue;
+                }
+                "task_id" | "task_ids" if names_framework => continue,
+                "framework_id" | "framework_ids" if names_framework => None,
                 "service" | "services" | "group" | "job" | "objects" => namespace_of(text),
                 "claimant" => text.split_once(' ').and_then(|it| namespace_of(it.1)),
                 "task_id" | "task_ids" => prefix_of_task(text),
@@ -123,10 +168,7 @@ impl Tenancy {
                 "framework_id" if self.framework() != Some(text) => None,
                 _ => continue,
             };
-            if namespace
-                .and_then(|it| self.namespaces.get(it))
-                .is_none_or(|it| time < moment::text(*it).as_str())
-            {
+            if !namespace.is_some_and(|namespace| self.had(namespace, time)) {
                 return Some(false);
             }
             verdict = Some(true);
@@ -146,6 +188,7 @@ mod tests {
             namespaces,
             operated: BTreeSet::new(),
             framework: Some("own".into()),
+            frameworks: ["dask".to_owned()].into(),
             deployments: BTreeSet::new(),
         };
         for (facts, at, expected) in [
@@ -158,6 +201,13 @@ mod tests {
             ("task_id=shop_web.instance-1,framework_id=other", 5, false),
             ("task_ids=shop_web.instance-1,claimant=service /bank/web", 5, false),
             ("agent_id=S0", 5, false),
+            ("task_id=worker,framework_id=dask", 5, true),
+            ("task_id=worker,framework_id=other", 5, false),
+            ("framework_ids=dask,agent_ids=S0", 5, true),
+            ("framework_ids=dask,framework_ids=own", 5, false),
+            ("framework_ids=dask,task_ids=worker,claimant=service /bank/web", 5, false),
+            ("service=/shop/framework:dask,task_id=worker", 5, true),
+            ("service=/bank/framework:dask,task_id=worker", 5, false),
         ] {
             let pairs = facts.split(',').filter_map(|it| it.split_once('='));
             let parsed =

@@ -20,6 +20,9 @@ pub(crate) fn story(
     found: Result<TaskHistory, Error>,
 ) -> Result<TaskHistory, Error> {
     let is_own = |story: &TaskHistory| {
+        if tenancy.has_framework(&story.framework_id) {
+            return true;
+        }
         let began = story.steps.first().and_then(|it| Moment::beginning(&it.time).ok());
         let (Some(workload), Some(Moment::Time(at))) = (workload_of(&story.task_id), began) else {
             return false;

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use platform_state::namespaces::{prefix_of, prefix_of_job, prefix_of_task};
+use platform_state::namespaces::{prefix_of, prefix_of_job};
 use protocol::access::{Action, Rights};
 use protocol::v1;
 use scheduler_core::model::{
@@ -14,7 +14,7 @@ use scheduler_core::services::{Condition, condition};
 use scheduler_core::volumes::Listed;
 use scheduler_core::{State, View};
 use statemachine::framework::Framework;
-use statemachine::{AgentId, FrameworkId, Principal, TaskState};
+use statemachine::{AgentId, Principal, TaskState};
 
 use crate::error::Error;
 use crate::json::parse_timestamp;
@@ -69,17 +69,6 @@ pub struct Counts {
     pub running: usize,
     pub healthy: usize,
     pub unhealthy: usize,
-}
-
-/// What a client does with a task.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TaskAccess {
-    /// Reads its output and its sandbox.
-    Read,
-    /// Kills it.
-    Kill,
-    /// Runs commands in its container, or connects to its ports.
-    Enter,
 }
 
 /// Returns the name of a task state, such as `TASK_RUNNING`.
@@ -186,38 +175,6 @@ impl<'a> Context<'a> {
             return Ok(());
         }
         Err(Error::Forbidden(permissions::denial(self.permissions)))
-    }
-
-    /// Checks that the principal is an administrator, or that a membership gives it this access to a task.
-    pub fn authorize_task(
-        &self,
-        framework: FrameworkId,
-        task: &str,
-        access: TaskAccess,
-    ) -> Result<(), Error> {
-        let rights = self.permissions;
-        if permissions::is_administrator(rights) {
-            return Ok(());
-        }
-        let namespace = prefix_of_task(task)
-            .filter(|it| self.state.framework == Some(framework) && rights.is_member_of(it))
-            .ok_or_else(|| Error::NotFound(format!("Task '{task}' does not exist")))?;
-        if access != TaskAccess::Read && !rights.is_operator_of(namespace) {
-            return Err(Error::Forbidden(permissions::denial(rights)));
-        }
-        if access == TaskAccess::Enter && !self.is_confined(task) {
-            return Err(Error::Forbidden(format!(
-                "Not authorized {}: the task has ended, or is not confined to its namespace",
-                permissions::name(rights)
-            )));
-        }
-        Ok(())
-    }
-
-    /// Returns whether a running task was launched with confinement.
-    fn is_confined(&self, task: &str) -> bool {
-        let launched = self.state.task(self.view.cluster, &task.into());
-        launched.is_some_and(|it| scheduler_render::is_confined(&it.payload))
     }
 
     /// Returns the principal that ACLs see as the creator of an owner's volumes. An adopted framework has its own.

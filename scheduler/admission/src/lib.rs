@@ -5,6 +5,7 @@
 //!
 //! - [`json`], `error`, [`schema`], `http`: requests, responses and JSON documents.
 //! - [`permissions`]: who is an administrator, a viewer or an operator.
+//! - `task_access`: the tasks and frameworks that a principal's namespaces own.
 //! - `context`: the states that a request sees, and what its principal may view.
 //! - [`definition`], `restate`: the typed definitions of services and jobs, and those of stored ones.
 //! - `rules`, `confinement`: the conditions that a template must meet, and those in a namespace.
@@ -48,13 +49,15 @@ pub mod schema;
 pub mod secrets;
 pub mod sharing;
 pub mod slots;
+mod task_access;
 
 pub use access::{
     authorize, authorize_adoption, authorize_any_change, authorize_destruction, is_foreign,
 };
 pub use container_model::signal;
-pub use context::{Context, Counts, NetworkMode, Options, TaskAccess, state_name};
+pub use context::{Context, Counts, NetworkMode, Options, state_name};
 pub use error::{Error, FieldError, Report};
 pub use http::{Attachment, ReleaseParts, Request, Response, Translation};
 pub use intent::{Body, Command, Intent};
 pub use reader::{HeldPorts, Reader, Source, StatedOrigin, default_capacities};
+pub use task_access::{Relation, TaskAccess, authorize_task};

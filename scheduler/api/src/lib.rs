@@ -25,6 +25,8 @@ pub use routes::types;
 pub use scheduler_admission::frameworks;
 pub use scheduler_admission::{Attachment, NetworkMode, ReleaseParts, Translation};
 pub use scheduler_admission::{Context, Error, HeldPorts, Options, Request, Response, definition};
-pub use scheduler_admission::{TaskAccess, authorize_any_change, images, permissions};
+pub use scheduler_admission::{
+    Relation, TaskAccess, authorize_any_change, authorize_task, images, permissions,
+};
 pub use scheduler_core::template;
 pub use views::operations::plan as operation_plan;

@@ -28,7 +28,7 @@ pub use id::{
     instance_name, parse_instance, reservation_instance, reservation_labels, volume_mount,
 };
 pub use launch::{attempt, check_attempt, instance};
-pub use message::is_confined;
+pub use message::{has_confinement, is_confined};
 pub use ports::{BoundPort, bind};
 pub use recover::{Recovered, recover};
 pub use status::{

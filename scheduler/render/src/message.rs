@@ -85,7 +85,16 @@ fn hook(hook: &Hook) -> task_checks::Hook {
 
 /// Returns whether an encoded task of the built-in scheduler is confined to its namespace.
 pub fn is_confined(payload: &[u8]) -> bool {
-    let task = v1::TaskInfo::decode(payload).unwrap_or_default();
-    let message = LaunchMessage::of(&task, None).unwrap_or_default();
+    let message = message_in(payload);
     message.is_confined && message.principal.is_some_and(|name| name.starts_with(&principal_of("")))
+}
+
+/// Like [`is_confined`], whichever principal the task runs under.
+pub fn has_confinement(payload: &[u8]) -> bool {
+    message_in(payload).is_confined
+}
+
+fn message_in(payload: &[u8]) -> LaunchMessage {
+    let task = v1::TaskInfo::decode(payload).unwrap_or_default();
+    LaunchMessage::of(&task, None).unwrap_or_default()
 }

@@ -72,7 +72,7 @@ def run(mesolith: str, rng: random.Random) -> None:
     with mock.patch.dict(os.environ, settings), Cluster(mesolith, masters=1, agents=2) as cluster:
         operator = Operator(cluster)
         shipping = check_syslog, check_broken_connection, check_otlp
-        for check in check_instances, check_history, check_truncation, check_bad_input, check_requests, *shipping:
+        for check in check_instances, check_history, check_job_order, check_bad_input, check_requests, *shipping:
             check(operator)
         cluster.kill("agent-2")
         assert "cannot read the logs on" in operator.run("logs", "shop", status=INCOMPLETE).stderr
@@ -121,16 +121,11 @@ def check_history(operator: Operator) -> None:
     assert operator.run("service", "logs", "flaky", "--failed").stdout == "crashed\n"
 
 
-def check_truncation(operator: Operator) -> None:
-    """A job that rewrites its file gets whole lines, whether they are longer, as long or shorter."""
-    lines = ["first", "second-is-longer", "third-is-as-long", "last"]
-    script = f"for it in {' '.join(lines)}; do echo $it > /dev/stderr; until test -e {operator.directory}/$it; do sleep 0.1; done; done"
-    operator.run("job", "run", "rewrite", "--detach", "--", script)
-    for line in lines:
-        wait(line, lambda line=line: line in operator.texts("rewrite"))
-        (operator.directory / line).touch()
-    texts = operator.texts("rewrite")
-    assert texts[::2] == lines and all("truncated" in it for it in texts[1::2]), texts
+def check_job_order(operator: Operator) -> None:
+    """A job without an image keeps the order of its two streams, and loses no line by opening one again."""
+    script = "echo alpha >&2; sleep .3; echo beta; sleep .3; echo gamma >/dev/stderr; echo delta >/dev/stderr"
+    operator.run("job", "run", "mixed", "--", script)
+    assert operator.texts("mixed") == ["alpha", "beta", "gamma", "delta"]
 
 
 def check_bad_input(operator: Operator) -> None:

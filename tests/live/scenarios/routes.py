@@ -14,6 +14,8 @@ from pathlib import Path
 
 from daemons import wait
 from tenants import samples
+from tenants.framework import Framework
+from tenants.framework import task as task_info
 from tenants.site import AGENT_PORT, MASTER_PORT, Caller, Site, Stream, site_of, template
 
 # Every value of the namespace contains this word, and no request does.
@@ -64,7 +66,19 @@ def populate(site: Site) -> dict[str, str]:
     ann.workloads("DELETE", "services/zebra/old")
     wait("the removal", lambda: ann.send("GET", "/api/workloads/services/zebra/old")[0] == 404)
     wait("the run", lambda: "succeeded" in json.dumps(ann.workloads("GET", "jobs/zebra.backup")["runs"]))
+    run_framework(ann)
     return describe(site) | {"deployment": deployment}
+
+
+def run_framework(caller: Caller) -> None:
+    """Leaves a framework with one running task and without offers."""
+    framework = Framework(caller, PRIVATE)
+    framework.offer()
+    framework.send("SUPPRESS")
+    framework.launch(task_info(PRIVATE, f"echo {PRIVATE}; exec sleep 1000", labels={"labels": [{"key": PRIVATE, "value": PRIVATE}]}))
+    framework.reach(PRIVATE, "TASK_RUNNING")
+    if framework.offers:
+        framework.accept()
 
 
 def describe(site: Site) -> dict[str, str]:

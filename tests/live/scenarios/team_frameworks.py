@@ -5,7 +5,7 @@ import random
 from pathlib import Path
 
 from daemons import wait
-from tenants import samples
+from tenants import framework_views, samples
 from tenants.framework import PATH, Framework, Message, scalar, task
 from tenants.site import Caller, Site, site_of, template
 
@@ -120,6 +120,7 @@ def host_user(site: Site, services: dict[str, str]) -> None:
     del info["container"]
     outside.launch(info)
     outside.reach("outside", "TASK_FINISHED")
+    framework_views.check_credential(outside.caller, "outside", "refused")
 
 
 def run(mesolith: str, rng: random.Random) -> None:
@@ -135,12 +136,16 @@ def run(mesolith: str, rng: random.Random) -> None:
             services[name] = site.admin.run("service", "exec", f"{name}/web", "hostname", "-i").stdout.strip()
         subscriptions(site)
         zebra, blog = Framework(site.ann, "batch"), Framework(site.bob, "batch", role="blog")
+        framework_views.start(zebra, blog)
+        framework_views.check_members(site, zebra)
+        framework_views.check_strangers(site, zebra)
         containers(site, zebra, blog, services)
         foreign_calls(site, zebra, blog)
         group(zebra)
         executor(site, zebra)
         volume(site, zebra)
         host_user(site, services)
+        framework_views.check_end(site, zebra, blog)
         site.admin.run("namespace", "grant", "zebra", "viewer", "ann")
         wait("the end of the demoted member's stream", lambda: zebra.has_ended)
         assert zebra.send("TEARDOWN")[0] == 403

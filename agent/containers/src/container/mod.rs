@@ -18,7 +18,9 @@ use agent_model::allocation::Allocation;
 use agent_model::container_id;
 use agent_model::error_text::error_chain;
 use agent_model::keys::TaskKey;
-use agent_model::launch::{ContainerLaunch, IsolateError, LaunchFailure, ParentExecutor, Process};
+use agent_model::launch::{
+    ContainerLaunch, IsolateError, LaunchFailure, ParentExecutor, Process, WorkloadLog,
+};
 use agent_shim::container::image_root::SANDBOX;
 use agent_shim::container::spec::Spec;
 use agent_shim::fork_server::ForkServer;
@@ -82,6 +84,8 @@ pub struct Container {
     pub network_of: Option<String>,
     /// The launch message of its task.
     pub message: LaunchMessage,
+    /// The log that stores its output.
+    pub log: Option<WorkloadLog>,
 }
 
 impl Container {
@@ -250,6 +254,7 @@ impl From<ContainerLaunch> for Container {
             grace: launch.grace,
             network_of: launch.network_of,
             message: launch.message,
+            log: launch.log,
             ..Self::default()
         }
     }

@@ -1,4 +1,4 @@
-//! Isolator that adds the output of the built-in scheduler's tasks to the logs of their workloads.
+//! Isolator that adds a container's output to the log of its service, job or framework.
 
 use std::path::PathBuf;
 
@@ -11,7 +11,6 @@ use nix::sys::statvfs::statvfs;
 use task_logs::api::Stream;
 use task_logs::layout::Log;
 use task_logs::write::Target;
-use task_usage::names::workload_of;
 
 use super::Isolator;
 use crate::container::Container;
@@ -50,22 +49,17 @@ impl Isolator for LogStore {
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
         let logging = &container.settings.logging;
         // The output that a client receives may be a whole database.
-        let is_wanted = self.bytes_max > 0
-            && container.message.is_typed
-            && !spec.awaits_owner
-            && logging.driver != LogDriver::None;
-        let Some(task) = container.task.as_ref().filter(|_| is_wanted) else { return Ok(()) };
-        let Some(workload) = workload_of(&task.task_id) else { return Ok(()) };
+        let is_wanted =
+            self.bytes_max > 0 && !spec.awaits_owner && logging.driver != LogDriver::None;
+        let Some(log) = container.log.as_ref().filter(|_| is_wanted) else { return Ok(()) };
         let directory =
-            Log::of(&self.root, &task.framework_id, &workload, Stream::Stdout).directory;
+            Log::of(&self.root, &log.framework_id, &log.workload, Stream::Stdout).directory;
         let bytes_max = logging.rotation().map_or(self.bytes_max, |(bytes, files)| {
             bytes.saturating_mul(files.into()).min(self.total_bytes_max / LOG_DIVISOR)
         });
         let target = Target { directory, bytes_max };
-        spec.stored_log = Some(StoredLog { target, task: task.task_id.clone() });
-        if !container.message.is_job {
-            spec.streams.get_or_insert(Streams::OUTPUT);
-        }
+        spec.stored_log = Some(StoredLog { target, task: log.source.clone() });
+        spec.streams.get_or_insert(Streams::OUTPUT);
         Ok(())
     }
 }

@@ -8,7 +8,7 @@ use agent_model::environment::{self, ExecutorContext};
 use agent_model::error_text::error_chain;
 use agent_model::exit::{Exit, LimitedResource};
 use agent_model::keys::{ExecutorKey, TaskKey};
-use agent_model::launch::{ContainerLaunch, LaunchFailure, ParentExecutor, Process};
+use agent_model::launch::{ContainerLaunch, LaunchFailure, ParentExecutor, Process, WorkloadLog};
 use agent_model::sandbox_layout;
 use agent_model::tokens::{self, Claims};
 use container_model::{Options, Parameter};
@@ -17,6 +17,7 @@ use protocol::agents::{ExecutorExited, from_agent};
 use protocol::v1;
 use protocol::v1::task_status::Reason;
 use task_launch::Form;
+use task_usage::names::workload_of;
 
 use super::check::kill_cause;
 use super::client_container::end_of;
@@ -111,6 +112,7 @@ impl Transition<'_> {
         let task_info = own.and_then(|task| task.info.as_ref());
         message.is_typed = task_info.is_some_and(|info| Form::of(info) == Form::Typed);
         Some(ContainerLaunch {
+            log: self.log_of(key, task_key.as_ref(), message.is_typed),
             id: container_id.to_owned(),
             sandbox,
             is_standalone: false,
@@ -128,6 +130,23 @@ impl Transition<'_> {
                 .as_deref()
                 .and_then(|task| self.container_of_task(key, task)),
             message,
+        })
+    }
+
+    /// Returns the log for the output of a task's container, or of an executor's.
+    fn log_of(
+        &self,
+        key: &ExecutorKey,
+        task: Option<&TaskKey>,
+        is_typed: bool,
+    ) -> Option<WorkloadLog> {
+        let source = task.map_or(&key.executor_id, |task| &task.task_id);
+        let workload = self.state.framework_workload(&key.framework_id);
+        let workload = workload.or_else(|| workload_of(source).filter(|_| is_typed))?;
+        Some(WorkloadLog {
+            framework_id: key.framework_id.clone(),
+            workload,
+            source: source.clone(),
         })
     }
 

@@ -285,6 +285,12 @@ impl State {
         Some(TaskKey { framework_id: key.framework_id.clone(), task_id })
     }
 
+    /// Returns the workload that a framework is listed as, if it belongs to a namespace.
+    pub fn framework_workload(&self, framework_id: &str) -> Option<String> {
+        let framework = self.frameworks.get(framework_id)?;
+        task_usage::names::of_framework(framework.principal(), &framework.name)
+    }
+
     /// Returns whether the framework has `capability`. An unknown framework has none.
     pub(crate) fn has_capability(
         &self,

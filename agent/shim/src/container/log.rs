@@ -47,6 +47,7 @@ pub struct Log {
     rotation: Option<Rotation>,
     file: File,
     size_bytes: u64,
+    has_dropped_output: bool,
     forwarder: Option<Forwarder>,
     recorder: Option<Recorder>,
 }
@@ -69,6 +70,7 @@ impl Log {
             rotation,
             file,
             size_bytes,
+            has_dropped_output: false,
             forwarder: None,
             recorder: None,
         })
@@ -109,8 +111,14 @@ impl Log {
         }
     }
 
+    /// Returns whether a write to the file has failed.
+    pub(crate) fn has_dropped_output(&self) -> bool {
+        self.has_dropped_output
+    }
+
     fn append(&mut self, data: &[u8]) {
         if self.file.write_all(data).is_err() {
+            self.has_dropped_output = true;
             // An empty file needs no block.
             let _ = open(&self.sandbox, DROP_MARKER, self.owner.as_ref(), OFlag::O_EXCL);
         }
@@ -217,10 +225,10 @@ mod tests {
         let path = sandbox.path().canonicalize().expect("a path");
         let mut log = Log::open(&path, "stdout", None, None).expect("opened");
         log.write(b"kept");
-        assert!(!path.join(DROP_MARKER).exists());
+        assert!(!path.join(DROP_MARKER).exists() && !log.has_dropped_output());
         log.file = File::options().write(true).open("/dev/full").expect("opened");
         log.write(b"dropped");
-        assert!(path.join(DROP_MARKER).exists());
+        assert!(path.join(DROP_MARKER).exists() && log.has_dropped_output());
     }
 
     #[test]

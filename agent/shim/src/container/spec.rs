@@ -167,14 +167,16 @@ pub struct Spec {
 }
 
 impl Spec {
-    /// Returns whether the shim can run another container afterwards: it relays no streams, and enters or creates no
-    /// PID namespace.
+    /// Returns whether the shim can run another container afterwards: it relays at most the output of a job without an image,
+    /// and enters or creates no PID namespace.
     pub fn leaves_shim_reusable(&self) -> bool {
+        let is_image = self.file_system.as_ref().is_some_and(FileSystem::is_image);
+        let is_plain_job = self.is_job && !is_image && !self.awaits_owner;
         !self.has_own_pids
             && self.lease.is_none()
             && self.joined_parent.is_none()
             && self.ends_with.is_none()
-            && self.streams.is_none()
+            && self.streams.is_none_or(|streams| is_plain_job && streams == Streams::OUTPUT)
     }
 
     /// Returns whether the host filesystem is read-only, with private temporary directories.

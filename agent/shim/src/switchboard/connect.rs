@@ -34,11 +34,7 @@ pub(crate) fn connect(
         let forwarder = driver.map(|it| Forwarder::new(it.clone(), severity));
         let owner = spec.user.clone();
         let log = Log::open(&spec.directory, stream.name(), owner, rotation);
-        let mut recorder = recording::recorder(spec, stream);
-        if let Some(recorder) = &mut recorder {
-            // The agent may have written messages about the launch.
-            let _ = recording::copy(spec, stream, &mut recording::Progress::default(), recorder);
-        }
+        let recorder = recording::recorder(spec, stream);
         log.map(|it| it.forwarded(forwarder).recorded(recorder)).map_err(io::Error::other)
     };
     let Rotations { stdout, stderr } = spec.rotations;

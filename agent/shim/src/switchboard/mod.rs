@@ -59,6 +59,7 @@ pub struct Switchboard {
     /// Whether the last input line is unterminated.
     is_in_line: bool,
     outputs: Vec<Output>,
+    has_dropped_output: bool,
     terminal: Option<OwnedFd>,
 }
 
@@ -92,6 +93,7 @@ impl Switchboard {
             is_input_ended: false,
             is_in_line: false,
             outputs,
+            has_dropped_output: false,
             terminal: streams.terminal,
         })
     }
@@ -112,13 +114,14 @@ impl Switchboard {
             || self.owner.as_ref().is_some_and(|it| it.pending_bytes() > 0)
     }
 
-    /// Reads what an exited program has left in its pipes, so that the logs are complete before its status is sent.
-    pub(crate) fn drain(&mut self) {
+    /// Reads what an exited program has left in its pipes, and returns whether the sandbox's files have all its output.
+    pub(crate) fn drain(&mut self) -> bool {
         for _ in 0..PIPE_BYTES_MAX / CHUNK_BYTES {
             if !self.read_outputs() {
                 break;
             }
         }
+        !self.has_dropped_output
     }
 
     /// Returns whether a process may still write to a pipe that the owner reads.
@@ -264,7 +267,7 @@ impl Switchboard {
         if !self.has_owner_capacity() {
             return was_any;
         }
-        let (owner, peers) = (&mut self.owner, &mut self.peers);
+        let Self { owner, peers, has_dropped_output, .. } = self;
         self.outputs.retain_mut(|output| {
             let mut chunk = [0; CHUNK_BYTES];
             let count = match output.from.read(&mut chunk) {
@@ -277,6 +280,7 @@ impl Switchboard {
             let data = &chunk[..count];
             if let Some(log) = &mut output.log {
                 log.write(data);
+                *has_dropped_output |= log.has_dropped_output();
             }
             let listens =
                 |peer: &&mut Peer| peer.is_watching && peer.pending_bytes() < OUTPUT_BUFFER_BYTES;

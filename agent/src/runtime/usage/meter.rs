@@ -6,6 +6,7 @@ use std::sync::Arc;
 use agent_containers::containerizer::Containerizer;
 use agent_containers::containerizer::mesos::MesosContainerizer;
 use agent_core::state::State;
+use agent_model::keys::ExecutorKey;
 use agent_shim::cgroups::files::{self, Numbers};
 use agent_shim::cgroups::{Cgroups, Subsystem};
 use task_samples::frame::Key;
@@ -44,10 +45,16 @@ pub(crate) struct Meter {
     pub(crate) containerizer: Arc<MesosContainerizer>,
 }
 
+/// Returns the key under which an executor's usage is stored.
+pub(super) fn key_of(state: &State, executor: &ExecutorKey) -> Key {
+    let workload = state.framework_workload(&executor.framework_id);
+    Key::of_executor(&executor.framework_id, &executor.executor_id).in_framework(workload)
+}
+
 pub(super) fn running(state: &State) -> Vec<Target> {
     let executors = state.executors.iter().filter(|(_, executor)| !executor.has_ended);
     let targets = executors.map(|(key, executor)| Target {
-        key: Key::of_executor(&key.framework_id, &key.executor_id),
+        key: key_of(state, key),
         executor_id: key.executor_id.clone(),
         container_id: executor.container_id.clone(),
         containers: executor.running_containers(),

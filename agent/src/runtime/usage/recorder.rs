@@ -7,6 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use agent_core::decide::Input;
+use agent_core::state::State;
 use agent_model::container_id;
 use agent_model::exit::LimitedResource;
 use ingress::report::InstanceCounts;
@@ -18,7 +19,7 @@ use task_usage::load::{Load, Use};
 use task_usage::names::uuid_of;
 
 use super::idle_cache::IdleCache;
-use super::meter::{Meter, Reading, Target};
+use super::meter::{Meter, Reading, Target, key_of};
 
 /// The directory of the history, below the work directory.
 const DIRECTORY: &str = "usage";
@@ -184,7 +185,7 @@ impl Recorder {
     }
 
     /// Counts the OOM kills of a container that has failed, since its cgroup is removed before the next sample.
-    pub(crate) fn observe(&self, input: &Input) {
+    pub(crate) fn observe(&self, state: &State, input: &Input) {
         let Input::Exited { executor, container_id, exit } = input else { return };
         let limit_mb = match exit.limitation.as_ref().map(|it| &it.resource) {
             Some(LimitedResource::Memory { limit_mb }) => *limit_mb,
@@ -202,7 +203,7 @@ impl Recorder {
                 memory_limit_mb: limit_mb,
                 ..Totals::default()
             };
-            latest.count(&Key::of_executor(&executor.framework_id, &executor.executor_id), &totals);
+            latest.count(&key_of(state, executor), &totals);
             latest.exits.insert(id.to_owned(), kills);
         }
     }

@@ -1,9 +1,26 @@
 //! Resolves a framework's name to its id.
 
 use anyhow::bail;
+use protocol::v1::FrameworkInfo;
 use protocol::v1::master::call::Type;
+use task_usage::names::{NAMESPACE_PREFIX, of_framework};
 
 use crate::client::Leader;
+
+/// Returns the workload that a framework is listed as, if it belongs to a namespace.
+pub(crate) fn workload(info: &FrameworkInfo) -> Option<String> {
+    of_framework(info.principal(), &info.name)
+}
+
+/// Returns whether a name is a framework's own, with or without its namespace, or its workload.
+pub(crate) fn is_named(info: &FrameworkInfo, name: &str) -> bool {
+    let namespace = info.principal().strip_prefix(NAMESPACE_PREFIX);
+    let relative =
+        namespace.and_then(|it| name.trim_start_matches('/').strip_prefix(it)?.strip_prefix('/'));
+    info.name == name
+        || relative == Some(info.name.as_str())
+        || workload(info).is_some_and(|it| it == name)
+}
 
 impl Leader {
     /// Resolves a framework's id or name. A name refers to a completed framework only if no other has it.
@@ -11,13 +28,14 @@ impl Leader {
         let all = self.operate(Type::GetFrameworks).await?.get_frameworks.unwrap_or_default();
         let [registered, completed] = [all.frameworks, all.completed_frameworks].map(|list| {
             let infos = list.into_iter().map(|it| it.framework_info);
-            infos.filter_map(|info| Some((info.id?.value, info.name))).collect::<Vec<_>>()
+            infos.filter_map(|info| Some((info.id.clone()?.value, info))).collect::<Vec<_>>()
         });
         if registered.iter().chain(&completed).any(|(id, _)| id == name) {
             return Ok(Some(name.to_owned()));
         }
         for list in [registered, completed] {
-            let ids: Vec<_> = list.into_iter().filter(|it| it.1 == name).map(|it| it.0).collect();
+            let ids: Vec<_> =
+                list.into_iter().filter(|it| is_named(&it.1, name)).map(|it| it.0).collect();
             match &ids[..] {
                 [] => {}
                 [id] => return Ok(Some(id.clone())),

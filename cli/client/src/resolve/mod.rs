@@ -1,7 +1,7 @@
 //! Resolves the names and ids that users type. Every command uses these rules, so a name that one prints works in the others.
 
 mod filter;
-mod framework;
+pub(crate) mod framework;
 pub(crate) mod host;
 pub(crate) mod slot;
 pub(crate) mod task;

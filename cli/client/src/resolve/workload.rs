@@ -102,10 +102,11 @@ pub(crate) async fn job(leader: &Leader, name: &str) -> anyhow::Result<Job> {
     Err(unlisted::unknown(leader, "job", name, near).await.into())
 }
 
-/// Returns the workloads of a log query for a service, job, application or namespace. A leading slash excludes jobs.
+/// Returns the workloads of a log query for a service, job, framework, application or namespace. A leading slash excludes jobs.
 pub(crate) fn patterns(name: &str) -> Vec<String> {
     let path = name.trim_matches('/');
     let mut patterns = vec![format!("/{path}"), format!("/{path}/")];
+    patterns.extend(task_usage::names::framework_named(path));
     if !name.starts_with('/') {
         let job = path.replace('/', ".");
         patterns.extend([format!("{job}.*"), job]);

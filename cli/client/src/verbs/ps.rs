@@ -16,7 +16,7 @@ use crate::table::{self, Row, or_dash};
 /// List the tasks that run, with their services, jobs and problems
 #[derive(Debug, Args)]
 pub(crate) struct Ps {
-    /// Only this service, job, application or namespace
+    /// Only this service, job, framework, application or namespace
     name: Option<String>,
 
     #[command(flatten)]
@@ -73,8 +73,12 @@ impl Ps {
         }
         let line = |task: TaskRow| {
             let detail = if task.state == "TASK_RUNNING" {
-                let mut objects =
-                    [("service", &task.workload), ("host", &task.hostname)].into_iter();
+                let mut objects = [
+                    ("service", &task.workload),
+                    ("framework", &task.workload),
+                    ("host", &task.hostname),
+                ]
+                .into_iter();
                 let found = objects.find_map(|(kind, name)| by_object.get(&(kind, name.as_ref()?)));
                 found.map(|condition| {
                     format!("{}: {} ({})", condition.kind, condition.cause, condition.code)

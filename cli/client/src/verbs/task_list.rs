@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use anyhow::{Context, ensure};
 use clap::Args;
 use protocol::v1::master::call::Type;
-use task_usage::names::{selects, workload_of};
+use task_usage::names::selects;
 
 use super::task_row::{Names, TaskRow, WideTaskRow};
 use super::{Listing, block_on};
@@ -89,9 +89,7 @@ impl TaskFilter {
             ensure!(is_known, "no such agent: {name}");
         }
         if let Some(name) = workload {
-            tasks.retain(|task| {
-                workload_of(&task.task_id.value).is_some_and(|it| selects(name, &it))
-            });
+            tasks.retain(|task| names.workload(task).is_some_and(|it| selects(name, &it)));
         }
         if let Some(name) = &self.framework {
             let id = leader.find_framework(name).await?;

@@ -2,21 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use protocol::v1::Task;
 use protocol::v1::master::call::Type;
+use protocol::v1::{FrameworkInfo, Task};
 use serde::Serialize;
 use task_usage::names::{short_name, workload_of};
 
 use super::details;
 use crate::client::Leader;
 use crate::execute::exit_status;
+use crate::resolve::framework;
 use crate::resolve::host::Hosts;
 use crate::table::{Row, or_dash};
 
-/// The hostnames of agents and the names of frameworks, by id.
+/// The hostnames of agents and the frameworks, by id.
 pub(super) struct Names {
     pub(super) hosts: Hosts,
-    frameworks: BTreeMap<String, String>,
+    frameworks: BTreeMap<String, FrameworkInfo>,
 }
 
 impl Names {
@@ -25,13 +26,20 @@ impl Names {
         let infos =
             all.frameworks.into_iter().chain(all.completed_frameworks).map(|it| it.framework_info);
         Ok(Self {
-            frameworks: infos.filter_map(|info| Some((info.id?.value, info.name))).collect(),
+            frameworks: infos.filter_map(|info| Some((info.id.clone()?.value, info))).collect(),
             hosts: Hosts::fetch(
                 leader,
                 tasks.iter().map(|task| task.agent_id.value.as_str()).collect(),
             )
             .await?,
         })
+    }
+
+    /// Returns a task's service or job, or its framework if that belongs to a namespace.
+    pub(super) fn workload(&self, task: &Task) -> Option<String> {
+        let of_framework =
+            self.frameworks.get(&task.framework_id.value).and_then(framework::workload);
+        of_framework.or_else(|| workload_of(&task.task_id.value))
     }
 }
 
@@ -40,7 +48,7 @@ impl Names {
 pub(super) struct TaskRow {
     pub(super) task_id: String,
     pub(super) short_name: String,
-    /// The service or job.
+    /// The service, the job or a namespace's framework.
     pub(super) workload: Option<String>,
     pub(super) name: String,
     pub(super) state: &'static str,
@@ -72,7 +80,7 @@ impl TaskRow {
         Self {
             task_id: task.task_id.value.clone(),
             short_name: short_name(&task.task_id.value),
-            workload: workload_of(&task.task_id.value),
+            workload: names.workload(task),
             name: task.name.clone(),
             state: task.state().as_str_name(),
             healthy: task.statuses.iter().rev().find_map(|status| status.healthy),
@@ -80,8 +88,7 @@ impl TaskRow {
             framework_name: names
                 .frameworks
                 .get(&task.framework_id.value)
-                .cloned()
-                .unwrap_or_default(),
+                .map_or_default(|info| info.name.clone()),
             agent_id: task.agent_id.value.clone(),
             hostname: names.hosts.hostname(&task.agent_id.value).map(str::to_owned),
             ports: ports(task),

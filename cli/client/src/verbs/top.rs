@@ -44,7 +44,7 @@ pub(crate) struct Top {
     #[command(flatten)]
     masters: Masters,
 
-    /// Only this service, job, application, namespace, task or host
+    /// Only this service, job, framework, application, namespace, task or host
     name: Option<String>,
 
     /// Only this agent, by hostname or id. Requests are counted on the ingress host that received them

@@ -1,15 +1,13 @@
 //! Authorizes access to one task or volume, by the ACLs, by membership in its namespace, or as its framework.
 
 use protocol::access::Action;
-use scheduler_api::{Error, TaskAccess};
+use scheduler_api::permissions::is_administrator;
+use scheduler_api::{Error, Relation, TaskAccess, authorize_task};
 use scheduler_core::volumes::Listed;
-use statemachine::TaskKey;
-use statemachine::framework::Framework;
 use statemachine::task::Task;
 
 use crate::auth::Permissions;
 use crate::frontends::http::body::ApiError;
-use crate::service::builtin::Snapshot;
 use crate::service::master::Master;
 
 /// What an agent requires of a client that runs a command in a container. With `run_tasks`, a principal gains nothing
@@ -44,7 +42,11 @@ impl Named<'_> {
             return Ok(true);
         };
         self.check_member(master, permissions, TaskAccess::Read, denial)?;
-        Ok(self.check_member(master, permissions, TaskAccess::Enter, String::new()).is_ok())
+        let state = master.committed.state();
+        let framework = state.framework_by_wire_id(self.framework);
+        let relation = framework.and_then(|it| Relation::of_framework(permissions, it));
+        Ok(relation == Some(Relation::Owner)
+            || self.check_member(master, permissions, TaskAccess::Enter, String::new()).is_ok())
     }
 
     /// Authorizes a command, a terminal or a forwarded port. `as_user` is the command's own user.
@@ -71,7 +73,7 @@ impl Named<'_> {
         by_acls.or_else(|denial| self.check_member(master, permissions, TaskAccess::Enter, denial))
     }
 
-    /// Fails with the ACLs' `denial` unless the task belongs to a namespace of the principal.
+    /// Fails with the ACLs' `denial` unless the principal's [`Relation`] to the task allows the access.
     pub(crate) fn check_member(
         self,
         master: &Master,
@@ -79,46 +81,17 @@ impl Named<'_> {
         access: TaskAccess,
         denial: String,
     ) -> Result<(), ApiError> {
-        let snapshot = Snapshot::latest(master);
-        let state = &snapshot.machines.cluster.state;
-        let framework = state.framework_by_wire_id(self.framework);
-        let framework =
-            framework.filter(|_| permissions.namespaces().next().is_some()).filter(|owner| {
-                let key = TaskKey { framework: owner.id, task: self.task.into() };
-                let task = state
-                    .tasks
-                    .get(&key)
-                    .or_else(|| owner.completed.iter().rev().find(|it| it.key == key));
-                !task.is_some_and(|it| permissions.predates_namespace(it))
-            });
-        match framework.map(|it| {
-            snapshot.context(master, permissions).authorize_task(it.id, self.task, access)
-        }) {
+        let state = master.committed.state();
+        // The ACLs can deny a task to an administrator that is no member.
+        let may_be_related =
+            permissions.namespaces().next().is_some() || !is_administrator(permissions);
+        let framework = state.framework_ids.get(self.framework).filter(|_| may_be_related);
+        match framework.map(|id| authorize_task(permissions, &state, (*id, self.task), access)) {
             Some(Ok(())) => Ok(()),
             Some(Err(Error::Forbidden(text))) => Err(ApiError::Forbidden(text)),
             _ => Err(ApiError::Forbidden(denial)),
         }
     }
-}
-
-/// Returns whether a framework runs under the client's principal, which `framework create` has created. It may read its
-/// tasks' sandboxes. An ACL could not express that, because frameworks can share a Unix user.
-pub(super) fn is_own_framework(
-    master: &Master,
-    permissions: &Permissions,
-    framework: &Framework,
-) -> bool {
-    permissions.principal().is_some_and(|principal| {
-        framework.description.principal.as_deref() == Some(principal)
-            && master
-                .committed
-                .machines()
-                .scheduler
-                .platform
-                .namespaces
-                .frameworks()
-                .contains_key(principal)
-    })
 }
 
 /// Authorizes the export or the import of a volume. Its files can belong to any user, and an archive chooses their owners.

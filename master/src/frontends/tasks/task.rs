@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use history::resolve::framework_workload;
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::request::Parts;
 use http::{Method, Request, Response};
@@ -18,7 +19,7 @@ use statemachine::task::Task;
 use statemachine::{AgentId, TaskKey};
 
 use super::agent::{Link, pair};
-use super::authorize::{Named, is_own_framework};
+use super::authorize::Named;
 use super::calls::{self, Effect};
 use super::relay::{Payload, Relay};
 use crate::auth::Permissions;
@@ -50,8 +51,6 @@ struct Target<'a> {
     task: Option<Arc<Task>>,
     user: String,
     container: Option<ContainerId>,
-    /// Whether the client has launched it as a framework.
-    is_own: bool,
 }
 
 pub(super) async fn handle(
@@ -110,10 +109,8 @@ impl<'a> Target<'a> {
             .find_map(|it| it.container_status?.container_id);
         let permissions = caller::permissions(master, parts);
         let named = Named { framework, task: id, user: &user };
-        let is_own = is_own_framework(master, &permissions, owner);
-        let is_visible = is_own
-            || permissions.can_view_framework(owner)
-                && permissions.may(Action::ViewTasks, Some(&user))
+        let is_visible = permissions.acls_show_framework(owner)
+            && permissions.may(Action::ViewTasks, Some(&user))
             || named.check_member(master, &permissions, TaskAccess::Read, String::new()).is_ok();
         is_visible.then_some(Self {
             master,
@@ -125,7 +122,6 @@ impl<'a> Target<'a> {
             task,
             user,
             container,
-            is_own,
         })
     }
 
@@ -147,7 +143,6 @@ impl<'a> Target<'a> {
         let (named, master, permissions) = (self.named(), self.master, &self.permissions);
         let task = || self.task.as_deref().ok_or_else(|| ApiError::Conflict(NOT_RUNNING.into()));
         let has_volumes = match effect {
-            Effect::Reads if self.is_own => true,
             Effect::Reads => named.check_read(master, permissions)?,
             Effect::Runs(user) => named
                 .check_enter(master, permissions, (task()?, user.as_deref()))
@@ -164,8 +159,15 @@ impl<'a> Target<'a> {
     }
 
     async fn audit(&self, action: &str, detail: String) -> Result<(), ApiError> {
-        let access =
-            Access { action: action.into(), task: self.id.into(), detail, ..Access::default() };
+        let state = self.master.committed.state();
+        let workload =
+            state.framework_by_wire_id(self.framework).and_then(|it| framework_workload(it));
+        let access = Access {
+            action: action.into(),
+            task: self.id.into(),
+            workload: workload.unwrap_or_default(),
+            detail,
+        };
         audit::granted(self.master, self.parts, access).await
     }
 

@@ -50,6 +50,7 @@ async fn abilities(master: &Master, parts: &Parts) -> Option<Value> {
     Some(json!({
         "namespaces": operated.collect::<Vec<_>>(),
         "audit": permissions.can_view_all() || permissions.namespaces().next().is_some(),
+        "cluster": permissions.can_view_all(),
         "define": permissions.may_any(Action::RegisterFrameworks),
         "log": permissions.may_any(Action::AccessMesosLogs),
         "drain": permissions.may_any(Action::DrainAgents),

@@ -18,6 +18,7 @@ pub(crate) mod weights;
 
 use protocol::access::Action;
 use protocol::v1::master::call::SetLoggingLevel;
+use scheduler_api::permissions::may_change_tenant;
 use statemachine::{Rejection, framework};
 
 use super::master::Master;
@@ -39,7 +40,7 @@ pub(crate) fn set_logging_level(
         .map_err(OperatorError::Invalid)
 }
 
-/// Tears down a framework.
+/// Tears down a framework. Requires that permission in the ACLs, or to operate its namespace.
 pub(crate) async fn teardown(
     master: &Master,
     change: &Change,
@@ -48,9 +49,23 @@ pub(crate) async fn teardown(
     let unknown = || OperatorError::Invalid("No framework found with specified ID".to_owned());
     let state = master.committed.state();
     // Includes completed frameworks, because this call may be a retry.
-    let framework = *state.framework_ids.get(wire_id).ok_or_else(unknown)?;
-    let principal = state.frameworks.get(&framework).map(|it| it.description.principal.as_deref());
-    change.check(Action::TeardownFrameworks, principal.map(Option::unwrap_or_default))?;
+    let (found, rights) = (state.framework_ids.get(wire_id).copied(), &change.permissions);
+    let is_operator = found.and_then(|id| state.tenant_of(id)).is_some_and(|tenant| {
+        rights.is_operator_of(&tenant.namespace) && may_change_tenant(rights, tenant)
+    });
+    if !is_operator
+        && rights.namespaces().next().is_some()
+        && !rights.may_any(Action::TeardownFrameworks)
+    {
+        // The response must not show whether another team's framework exists.
+        change.check(Action::TeardownFrameworks, None)?;
+    }
+    let framework = found.ok_or_else(unknown)?;
+    if !is_operator {
+        let principal =
+            state.frameworks.get(&framework).map(|it| it.description.principal.as_deref());
+        change.check(Action::TeardownFrameworks, principal.map(Option::unwrap_or_default))?;
+    }
     match change.submit(master, framework::Teardown { framework }).await? {
         Ok(_) => Ok(()),
         Err(Rejection::FrameworkUnknown) => Err(unknown()),

@@ -5,12 +5,11 @@ use std::time::Duration;
 use protocol::access::Action;
 use protocol::pb;
 use protocol::v1::{DurationInfo, KillPolicy};
-use scheduler_api::{Error, TaskAccess};
+use scheduler_api::{Error, TaskAccess, authorize_task};
 use statemachine::TaskKey;
 use statemachine::task::Kill;
 
 use super::{Change, OperatorError};
-use crate::service::builtin::Snapshot;
 use crate::service::master::Master;
 
 /// Kills a task as its scheduler would. Requires permission to tear down its framework, or to operate its
@@ -27,9 +26,7 @@ pub(crate) async fn kill(
     let framework = state.framework_by_wire_id(framework_id).ok_or_else(unknown)?;
     let principal = framework.description.principal.as_deref().unwrap_or_default();
     let by_membership = change.permissions.namespaces().next().map(|_| {
-        let snapshot = Snapshot::latest(master);
-        let context = snapshot.context(master, &change.permissions);
-        context.authorize_task(framework.id, task_id, TaskAccess::Kill)
+        authorize_task(&change.permissions, &state, (framework.id, task_id), TaskAccess::Kill)
     });
     match (by_membership, change.check(Action::TeardownFrameworks, Some(principal))) {
         (Some(Ok(())), _) | (_, Ok(())) => {}

@@ -29,14 +29,15 @@ async function readFrom(owner: Params, path: string, offset: number): Promise<{ 
   return { text: start > wanted ? data.slice(data.indexOf("\n") + 1) : data, size, isCut: start > wanted };
 }
 
-/** Lists the newest tasks of some services in one phase. All their ids start with `prefix`. */
+/** Lists the newest tasks of some services in one phase. All their ids start with `prefix`. With the id of a `framework`, lists its tasks. */
 export function useTasks(
   prefix: string,
   services: string[],
   phase: string,
+  framework?: string,
 ): { tasks: Task[]; result: ReturnType<typeof useCluster<Page<Task>>> } {
-  const result = useCluster<Page<Task>>("tasks", { search: prefix, phase, sort: "-launched", limit: 200 });
-  return { result, tasks: result.data?.items.filter((it) => services.includes(ownerOf(it.task_id).service ?? "")) ?? [] };
+  const result = useCluster<Page<Task>>("tasks", { search: prefix, framework_id: framework, phase, sort: "-launched", limit: 200 });
+  return { result, tasks: result.data?.items.filter((it) => framework || services.includes(ownerOf(it.task_id).service ?? "")) ?? [] };
 }
 
 interface Line {

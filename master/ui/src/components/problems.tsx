@@ -34,7 +34,7 @@ interface Workloads {
 /** Links a condition to the page that explains it. */
 function ofCondition({ code, kind, object, cause, start }: Condition, { services, deployments, jobs }: Workloads): Problem {
   const shared = { state: code.replaceAll("-", "_"), name: object, detail: sentence(cause), time: start };
-  if (kind === "host") return { ...shared, href: link(["incidents"], { name: object }) };
+  if (kind === "host" || kind === "framework") return { ...shared, href: link(["incidents"], { name: object }) };
   if (kind === "job") {
     const run = jobs.find((job) => job.name === object)?.runs.findLast((run) => run.state === "failed");
     return { ...shared, href: link(["jobs", object], { run: run?.number }) };

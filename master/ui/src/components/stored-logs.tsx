@@ -19,6 +19,8 @@ const SOURCES: [id: string, label: string, streams: LogStream[]][] = [
 interface Scope {
   prefix: string;
   services: string[];
+  /** The id of a namespace's framework, whose workload `services` then has. */
+  framework?: string;
   /** The time of the selected moment. */
   time?: number;
 }
@@ -92,7 +94,7 @@ function Lines({ time, ...scope }: Scope): VNode {
     grep: search ? `(?i)${search.replace(/[\\.+*?()|[\]{}^$]/g, "\\$&")}` : undefined,
     until: at && time ? time * 1000 + 999 : undefined,
   });
-  const listed = new Map(useTasks(scope.prefix, scope.services, "").tasks.map((it) => [it.task_id, it.framework_id]));
+  const listed = new Map(useTasks(scope.prefix, scope.services, "", scope.framework).tasks.map((it) => [it.task_id, it.framework_id]));
   const linked = lines?.map((it) => {
     const framework = listed.get(it.task);
     return { ...it, href: framework && link(["tasks", framework, it.task], { tab: it.stream }) };
@@ -122,7 +124,7 @@ export function Logs(props: Scope): VNode {
       <header>
         <Search label="Search the logs" />
         <div class="segments" role="group" aria-label="Source">
-          {SOURCES.map(([id, label]) => (
+          {SOURCES.slice(0, props.framework ? 1 : undefined).map(([id, label]) => (
             <a key={id} href={here({ source: id })} aria-current={id === (route().query.source ?? "")}>
               {label}
             </a>

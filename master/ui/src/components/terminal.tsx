@@ -112,8 +112,8 @@ function Shell({ task: { framework_id, task_id } }: { task: Task }): VNode {
   );
 }
 
-export function Terminal({ prefix, services }: { prefix: string; services: string[] }): VNode {
-  const running = useTasks(prefix, services, "active").tasks.filter((it) => it.state === "TASK_RUNNING");
+export function Terminal({ prefix, services, framework }: { prefix: string; services: string[]; framework?: string }): VNode {
+  const running = useTasks(prefix, services, "active", framework).tasks.filter((it) => it.state === "TASK_RUNNING");
   const [opened, setOpened] = useState<{ task: Task; count: number }>();
   const select = useRef<HTMLSelectElement>(null);
   const open = (): void => {

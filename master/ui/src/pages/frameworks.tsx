@@ -1,9 +1,13 @@
 // The framework table, the framework page and "Why no offer?".
 import type { ComponentChildren, VNode } from "preact";
 import { call, refresh, useApi, useCluster } from "../api";
-import { Action } from "../components/action";
+import { Action, useIsLive, useMay } from "../components/action";
 import { Badge, Chips, Empty, Header, Load, Properties, Tabs, Time } from "../components/basics";
+import { Incidents } from "../components/incidents";
+import { Logs } from "../components/stored-logs";
 import { AGENT, ALLOCATION, Choice, ClusterTable, type Column, paging, ROLE, Search, SHARE, STATE, Table } from "../components/table";
+import { Terminal } from "../components/terminal";
+import { Usage } from "../components/usage";
 import { dateTime, megabytes, named, type Names, number, sentence } from "../format";
 import { link, route } from "../router";
 import type { Allocation, OnAgent, Page } from "../types";
@@ -19,6 +23,8 @@ interface Framework extends Allocation {
   suppressed: string;
   user: string;
   principal: string | null;
+  /** Set if it belongs to a namespace. */
+  workload: string | null;
   webui_url: string | null;
   tasks: number;
   share: number;
@@ -130,7 +136,9 @@ function WhyNoOffer({ id }: { id: string }): VNode {
 }
 
 export function FrameworkPage({ id }: { id: string }): VNode {
-  const filter = { framework_id: id };
+  const [filter, may, isLive] = [{ framework_id: id }, useMay(), useIsLive()];
+  const scope = (workload: string) => ({ prefix: "", services: [workload], framework: id });
+  const mayChange = (it: Framework): boolean => !it.removed && may("teardown", it.workload ?? undefined);
   return (
     <Load result={useCluster<Page<Framework>>("frameworks", filter)}>
       {({ items: [it] }) =>
@@ -139,14 +147,8 @@ export function FrameworkPage({ id }: { id: string }): VNode {
         ) : (
           <div class="stack">
             <Header parent="frameworks" name={it.name || id} state={it.state}>
-              {!it.removed && (
-                <Action
-                  danger
-                  needs="teardown"
-                  label="Tear down"
-                  subject={it.name}
-                  run={() => call("TEARDOWN", { framework_id: { value: id } })}
-                >
+              {mayChange(it) && (
+                <Action danger label="Tear down" subject={it.name} run={() => call("TEARDOWN", { framework_id: { value: id } })}>
                   <p>All of its tasks are killed, and it cannot subscribe with this ID again. This cannot be undone.</p>
                 </Action>
               )}
@@ -167,8 +169,12 @@ export function FrameworkPage({ id }: { id: string }): VNode {
             <Tabs
               tabs={[
                 ["", "Tasks", <Tasks filter={filter} />],
+                ["logs", "Logs", it.workload && <Logs {...scope(it.workload)} />],
+                ["terminal", "Terminal", isLive && it.workload && mayChange(it) && <Terminal {...scope(it.workload)} />],
+                ["usage", "Usage", it.workload && <Usage name={it.workload} end={it.removed ?? undefined} />],
+                ["incidents", "Incidents", it.workload && may("audit") && <Incidents name={id} />],
                 ["offers", "Offers", <Offers filter={filter} />],
-                ["why", "Why no offer?", <WhyNoOffer id={id} />],
+                ["why", "Why no offer?", may("cluster") && <WhyNoOffer id={id} />],
                 ["events", "Events", <Events filter={{ framework: id }} />],
               ]}
             />

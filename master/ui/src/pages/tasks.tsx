@@ -167,7 +167,7 @@ function TaskView(detail: Detail): VNode {
   return (
     <div class="stack">
       <Header parent="tasks" name={taskName(task)} state={displayState(task)}>
-        {["active", "unreachable"].includes(task.phase) && may("teardown", service ?? job) && (
+        {["active", "unreachable"].includes(task.phase) && may("teardown", service ?? job ?? task.role) && (
           <Action danger label="Kill task" subject={task.task_id} run={() => post("kill", id)}>
             <p>The task is terminated after its grace period. Its framework may launch a replacement.</p>
           </Action>

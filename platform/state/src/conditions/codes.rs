@@ -126,6 +126,8 @@ codes! {
     SERVICE_DEGRADED = "service-degraded", "service", Viewers, State, Warning, Outage("Service {} lacks instances");
     JOB_FAILED = "job-failed", "job", Viewers, State, Warning, Outage("Job {} is failing");
     JOB_STUCK = "job-stuck", "job", Viewers, State, Warning, Outage("Job {} cannot start");
+    FRAMEWORK_DISCONNECTED = "framework-disconnected", "framework", Members, State, Warning, Outage("{} has no scheduler");
+    FRAMEWORK_FAILING = "framework-failing", "framework", Members, State, Warning, Outage("The tasks of {} keep failing");
     WAITING = "waiting", "", Viewers, History, Warning, IfLasting;
     LOGINS_INVALID = "logins-invalid", "service", Viewers, Collected, Critical, Outage("The logins of service {} are invalid");
     REQUESTS = "requests", "service", Viewers, History, Critical, IfLasting;

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use task_usage::names::NAMESPACE_PREFIX;
 pub use task_usage::prefix_of_task;
 
 use crate::people::normalized;
@@ -11,7 +12,6 @@ pub const FIRST_ADMINISTRATOR: &str = "admin";
 /// The start of a member that is a single sign-on group.
 pub const GROUP_PREFIX: &str = "group:";
 const NODE_PREFIX: &str = "node:";
-const NAMESPACE_PREFIX: &str = "namespace:";
 /// Leaves at least 22 bytes of a DNS label for the rest of a service's id.
 const NAME_BYTES_MAX: usize = 40;
 const MEMBER_BYTES_MAX: usize = 256;

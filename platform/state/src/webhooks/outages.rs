@@ -102,7 +102,7 @@ impl Outage {
 
     /// Returns the notification of its begin or, if it has one, of its end.
     pub(super) fn notification(self: &Arc<Self>) -> Notification {
-        let is_workload = matches!(&*self.kind, "service" | "job");
+        let is_workload = matches!(&*self.kind, "service" | "job" | "framework");
         Notification {
             kind: if self.end.is_some() { Kind::OutageEnded } else { Kind::OutageBegan },
             workload: if is_workload { self.object.clone() } else { Arc::default() },

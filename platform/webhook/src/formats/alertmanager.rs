@@ -50,7 +50,7 @@ pub(super) fn notification(renderer: &Renderer<'_>, notification: &Notification)
 
 /// The id is a label, so that a late end does not resolve the next outage of the same object.
 fn of_outage(renderer: &Renderer<'_>, outage: &Outage) -> Value {
-    let is_workload = matches!(&*outage.kind, "service" | "job");
+    let is_workload = matches!(&*outage.kind, "service" | "job" | "framework");
     let end = outage.end.map_or(renderer.now.after_ms(OUTAGE_MS), |end| end.min(renderer.now));
     json!({
         "labels": {

@@ -29,6 +29,12 @@ pub fn framework_name(framework: &Framework) -> String {
     name_in(&framework.description.payload)
 }
 
+/// Returns the workload that a framework is listed as, if it belongs to a namespace.
+pub fn framework_workload(framework: &Framework) -> Option<String> {
+    let namespace = &framework.tenant()?.namespace;
+    Some(task_usage::names::framework_workload(namespace, &framework_name(framework)))
+}
+
 fn name_in(framework_info: &[u8]) -> String {
     FrameworkInfo::decode(framework_info).unwrap_or_default().name
 }

@@ -7,7 +7,7 @@ use event_log::incidents::{Incident, Report};
 use history::IndexKey;
 use history::explanation::explain_with;
 use history::notes::Category;
-use history::resolve::framework_name;
+use history::resolve::{framework_name, framework_workload};
 use platform_state::conditions::Code;
 use scheduler_core::model::EndCause;
 use statemachine::allocator::Question;
@@ -23,12 +23,15 @@ use super::trace::EARLIER_MAX;
 
 /// The verdicts of the agents that a framework gets, or has declined.
 const SERVED: [&str; 4] = ["OFFERED", "NEXT", "DRAWN", "REFUSED"];
+/// The verdicts whose messages a member may read. Others can name the roles, frameworks and services of other teams.
+const OF_OWN_ROLE: [&str; 5] = ["LIMIT", "CONSTRAINTS", "TOO_SMALL", "GPUS", "REGION"];
 
 fn incident(framework: &Framework, at: u64) -> Incident {
-    Incident { object: "framework".into(), ..Incident::of_workload(&framework_name(framework), at) }
+    let name = framework_workload(framework).unwrap_or_else(|| framework_name(framework));
+    Incident { object: "framework".into(), ..Incident::of_workload(&name, at) }
 }
 
-/// Adds at most `limit` incidents. A report about the whole cluster gets only failed tasks, which the state has.
+/// Adds at most `limit` incidents. Of a framework that the question does not name, it adds only the failed tasks.
 pub(super) fn add(
     search: &mut Search<'_>,
     scope: &Scope,
@@ -38,12 +41,17 @@ pub(super) fn add(
     let newest = search.newest;
     let is_cluster = scope.paths.iter().any(String::is_empty);
     let removed = newest.cluster.completed_frameworks.iter().map(|removed| &removed.framework);
-    let all = newest.cluster.frameworks.values().chain(removed).filter(|_| is_cluster);
-    let selected: Vec<&Arc<Framework>> = all.chain(&scope.frameworks).collect();
+    let is_named = |framework: &Framework| scope.frameworks.iter().any(|it| it.id == framework.id);
+    let is_covered = |framework: &Framework| {
+        search.may_view_framework(framework)
+            && (is_cluster || framework_workload(framework).is_some_and(|it| report.covers(&it)))
+    };
+    let all = newest.cluster.frameworks.values().chain(removed);
+    let selected: Vec<&Arc<Framework>> = all.filter(|it| is_named(it) || is_covered(it)).collect();
     let mut drafts = Vec::new();
     for framework in selected.into_iter().filter(|own| Some(own.id) != newest.scheduler.framework) {
         drafts.extend(failed_tasks(framework));
-        if !is_cluster {
+        if is_named(framework) {
             add_sessions(search, framework, report, &mut drafts)?;
             drafts.extend(starvation(search, framework, report.until));
         }
@@ -147,10 +155,12 @@ fn starvation(search: &Search<'_>, framework: &Framework, until: u64) -> Option<
         return None;
     }
     let commonest = verdicts.values().max_by_key(|agents| agents.len())?.first()?;
+    let is_shown = search.tenancy.is_none() || OF_OWN_ROLE.contains(&&*commonest.verdict);
+    let message = if is_shown { &commonest.message } else { &commonest.verdict };
     let mut starved = Incident {
         kind: Code::WAITING.name.into(),
         summary: "receives no offers now".into(),
-        cause: Some(format!("{}: {}", commonest.hostname, commonest.message)),
+        cause: Some(format!("{}: {message}", commonest.hostname)),
         ..incident(framework, context.now.0)
     };
     let counts = verdicts.iter().map(|(verdict, agents)| format!("{} {verdict}", agents.len()));

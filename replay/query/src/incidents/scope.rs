@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use history::notes::Category;
-use history::resolve::framework_name;
+use history::resolve::{framework_name, framework_workload};
 use history::topics::{Topic, path_of};
 use history::{Field, IndexKey, Unknown, near};
 use statemachine::framework::Framework;
 use statemachine::{AgentId, Event, Time};
-use task_usage::names::may_have_task;
+use task_usage::names::{may_have_task, selects};
 
 use super::search::{Found, Search};
 use crate::why::WhyError;
@@ -56,14 +56,18 @@ pub(super) fn resolve(search: &mut Search<'_>, name: &str) -> Result<Scope, WhyE
         }
     }
     let frameworks = frameworks_named(search, name);
+    // Those paths have the frameworks' conditions.
+    let of_frameworks: BTreeSet<_> =
+        frameworks.iter().filter_map(|it| framework_workload(it)).collect();
     if !paths.is_empty() {
+        paths.extend(of_frameworks);
         return Ok(Scope { paths, frameworks, ..Scope::default() });
     }
     let agents = agents_named(search, name)?;
     if !agents.is_empty() {
         return Ok(Scope { paths: roots, agents, ..Scope::default() });
     }
-    let paths = owners_of_task(name, &current);
+    let paths: Vec<_> = owners_of_task(name, &current).into_iter().chain(of_frameworks).collect();
     if !frameworks.is_empty() || !paths.is_empty() {
         return Ok(Scope { paths, frameworks, ..Scope::default() });
     }
@@ -74,13 +78,14 @@ pub(super) fn resolve(search: &mut Search<'_>, name: &str) -> Result<Scope, WhyE
         .into())
 }
 
-/// Finds frameworks by their name or id. Members see none.
+/// Finds frameworks by their name, id or namespace.
 fn frameworks_named(search: &Search<'_>, name: &str) -> Vec<Arc<Framework>> {
     let cluster = &search.newest.cluster;
     let removed = cluster.completed_frameworks.iter().map(|removed| &removed.framework);
     let is_named = |framework: &&Arc<Framework>| {
-        search.tenancy.is_none()
+        search.may_view_framework(framework)
             && (Field::Framework.is_asked(name, &framework.wire_id)
+                || framework_workload(framework).is_some_and(|it| selects(name, &it))
                 || framework_name(framework) == name)
     };
     cluster.frameworks.values().chain(removed).filter(is_named).cloned().collect()

@@ -188,6 +188,13 @@ impl<'a> Search<'a> {
         self.tenancy.is_none_or(|it| it.owns(workload, at))
     }
 
+    pub(super) fn may_view_framework(
+        &self,
+        framework: &statemachine::framework::Framework,
+    ) -> bool {
+        self.tenancy.is_none_or(|it| it.has_framework(&framework.wire_id))
+    }
+
     /// Returns whether the client is only a viewer of a workload's namespace.
     pub(super) fn is_viewer(&self, workload: &str) -> bool {
         self.tenancy.is_some_and(|tenancy| !tenancy.operates(workload))

@@ -1,5 +1,6 @@
 //! The framework and offer tables.
 
+use history::resolve::framework_workload;
 use serde_json::Value;
 use statemachine::framework::Framework;
 use statemachine::offer::Offer;
@@ -60,6 +61,7 @@ pub(crate) fn list(frame: &Frame, request: &Request) -> Result<Value, Error> {
                     .and_then(|it| it.webui_url.as_deref())
                     .map_or(Cell::Null, Cell::masked)
             }),
+            ("workload", |_, (it, ..)| framework_workload(it).into()),
             ("suppressed", |_, (it, ..)| roles(it.suppressed.iter())),
             ("tasks", |frame, (it, ..)| frame.state.tasks_of(it.id).count().into()),
             ("offers", |_, (it, ..)| it.offers.len().into()),

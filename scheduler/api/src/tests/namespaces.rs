@@ -8,7 +8,7 @@ use scheduler_core::testing::path;
 use serde_json::{Value, json};
 
 use super::Client;
-use crate::{Api, TaskAccess};
+use crate::{Api, TaskAccess, authorize_task};
 
 pub(super) fn member(name: &str, namespace: &str, operates: bool) -> Rights {
     let nothing = r#"{"permissive":false}"#.parse().expect("valid ACLs");
@@ -155,8 +155,11 @@ fn an_administrators_unconfined_definition_cannot_be_started_by_a_member() {
     let (state, context) = (client.harness.state(), client.context());
     let (framework, task) =
         (state.framework.expect("subscribed"), state.owners.keys().next().expect("a task"));
-    assert_eq!(context.authorize_task(framework, task, TaskAccess::Read), Ok(()));
-    assert!(context.authorize_task(framework, task, TaskAccess::Enter).is_err());
+    let authorize = |access| {
+        authorize_task(context.permissions, context.view.cluster, (framework, task), access)
+    };
+    assert_eq!(authorize(TaskAccess::Read), Ok(()));
+    assert!(authorize(TaskAccess::Enter).is_err());
     client.apply("DELETE /services/shop/agent", Value::Null);
 }
 

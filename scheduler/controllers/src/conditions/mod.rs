@@ -6,6 +6,7 @@
 mod backups;
 mod failover;
 mod findings;
+mod frameworks;
 mod hosts;
 mod links;
 mod majorities;

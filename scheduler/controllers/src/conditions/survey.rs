@@ -11,7 +11,7 @@ use scheduler_core::{State, View};
 use statemachine::Time;
 
 use super::findings::{Findings, Verdict};
-use super::{backups, failover, hosts, links, majorities, platform, workloads};
+use super::{backups, failover, frameworks, hosts, links, majorities, platform, workloads};
 
 /// How long a new leader needs before the absence of a [`Source::Collected`] problem means anything.
 const COLLECTION_MS: u64 = 60_000;
@@ -36,6 +36,7 @@ impl<'a> Survey<'a> {
         platform::check(state, view, &mut findings);
         backups::check(state, view, &mut findings);
         failover::check(state, view, &mut findings);
+        frameworks::check(view, &mut findings);
         majorities::check(state, view, &mut findings);
         let unplaced = workloads::check(state, view, &mut findings);
         let collected_at = view.cluster.cluster.elected_at.after_ms(COLLECTION_MS);

@@ -12,6 +12,7 @@ use task_logs::api::Stream;
 use task_usage::names::workload_of;
 
 use super::flags::LineFlags;
+use super::frameworks::{self, Output};
 use super::printer::Layout;
 use super::reader::{POLL_INTERVAL, Reader};
 use crate::client::{Leader, ServiceError};
@@ -20,6 +21,8 @@ use crate::verbs::connection::{Masters, block_on};
 
 /// Following outlasts an outage of the masters of this length.
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(120);
+/// Following sandboxes lists all tasks this often.
+const LISTING_INTERVAL: Duration = Duration::from_secs(2);
 
 const EXAMPLES: &str = "\
 Examples:
@@ -27,14 +30,14 @@ Examples:
   mesolith logs shop --follow --tail 20
   mesolith logs shop/web --failed-requests --timestamps";
 
-/// Print the output of a service, job or application, or its requests
+/// Print the output of a service, job, framework or application, or its requests
 ///
 /// It includes replaced instances and removed workloads. The exit status is 125 if lines may be missing, as on an
 /// unreachable host.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Logs {
-    /// A service, job, application, namespace or task. A leading slash excludes jobs
+    /// A service, job, framework, application, namespace or task. A leading slash excludes jobs
     name: String,
 
     /// Keep printing, including the lines of new instances
@@ -81,6 +84,24 @@ impl Logs {
         reader
     }
 
+    /// Prints the output of a framework outside all namespaces, which has no stored log.
+    async fn print_sandboxes(&self, leader: &Leader) -> anyhow::Result<ExitCode> {
+        let mut reader = self.reader(Vec::new());
+        loop {
+            let (all, tasks) = frameworks::list(leader).await?;
+            let Some(Output::Sandboxes { framework, tasks }) =
+                frameworks::choose(&self.name, &all, &tasks)?
+            else {
+                return Ok(ExitCode::SUCCESS);
+            };
+            let code = reader.print_raw(leader, &framework, tasks).await?;
+            if !self.follow {
+                return Ok(code);
+            }
+            tokio::time::sleep(LISTING_INTERVAL).await;
+        }
+    }
+
     async fn print(&self, leader: &Leader) -> anyhow::Result<ExitCode> {
         let path = self.name.trim_matches('/');
         ensure!(!path.is_empty(), "expected a name such as web or shop/web");
@@ -93,6 +114,22 @@ impl Logs {
             reader = self.reader(workloads.into_iter().collect());
             reader.query.tasks = Some(tasks);
             printed = reader.print_all(leader).await;
+        }
+        if !reader.is_known
+            && printed.as_ref().err().is_none_or(ServiceError::is_denied)
+            && let Ok((all, tasks)) = frameworks::list(leader).await
+        {
+            match frameworks::choose(&self.name, &all, &tasks)? {
+                Some(Output::Stored { workload, tasks }) => {
+                    reader = self.reader(vec![workload]);
+                    reader.query.includes_new_tasks &= tasks.is_none();
+                    reader.query.tasks = tasks;
+                    printed = reader.print_all(leader).await;
+                    reader.is_known = true;
+                }
+                Some(Output::Sandboxes { .. }) => return self.print_sandboxes(leader).await,
+                None => {}
+            }
         }
         match &printed {
             Ok(code) if !reader.is_known && *code == ExitCode::SUCCESS => {

@@ -2,6 +2,7 @@
 
 mod command;
 mod flags;
+mod frameworks;
 pub(super) mod outages;
 mod printer;
 mod reader;

@@ -152,7 +152,7 @@ impl Reader {
         self.printer.print(&entries)
     }
 
-    async fn print_raw(
+    pub(super) async fn print_raw(
         &mut self,
         leader: &Leader,
         framework: &str,
