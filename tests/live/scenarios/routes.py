@@ -240,6 +240,9 @@ def objects(site: Site) -> list:
     """Returns everything that a request could have changed."""
     paths = ("services/zebra/web", "volumes", "jobs", "namespaces", "administrators", "preemption", "secrets", "webhooks")
     found = [site.admin.workloads("GET", it) for it in paths]
+    # The agent advances the generation of a mounted volume every minute.
+    for volume in found[paths.index("volumes")]["volumes"]:
+        del volume["generation"]
     found += [site.admin.call("GET", it) for it in ("/v2/groups", "/quota", "/weights", "/maintenance/schedule")]
     found.append([it["id"] for it in site.admin.call("GET", "/v2/deployments")])
     return [*found, sorted((it["id"], it["state"]) for it in site.admin.call("GET", "/tasks")["tasks"])]
