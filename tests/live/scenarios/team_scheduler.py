@@ -54,7 +54,7 @@ def run(mesolith: str, rng: random.Random) -> None:
         [(active, [framework])] = subscriptions(hosts).items()
 
         def token() -> str:
-            return hosts.cli("exec", active, "cat", "/run/mesolith/token", env=member, check=False).stdout
+            return hosts.cli("task", "exec", active, "cat", "/run/mesolith/token", env=member, check=False).stdout
 
         first = token()
         assert json.loads(hosts.request("GET", "/api/auth/whoami", token=first)[1])["principal"] == PRINCIPAL
