@@ -169,6 +169,7 @@ from scenarios import (
     team_scheduler,
     team_spark,
     tokens,
+    tutorial,
     tutorials,
     uninterrupted,
     upgrade,
@@ -189,7 +190,7 @@ from scenarios import (
     workload_requests,
     zk,
 )
-from systems import cassandra, hadoop, kafka, opensearch, spark_standalone, storm
+from systems import cassandra, dask, hadoop, kafka, opensearch, spark_standalone, storm
 
 SCENARIOS = {
     "tasks": tasks.run,
@@ -372,7 +373,7 @@ ON_REQUEST |= {"compose-releases-long": compose_releases.run_long}
 ON_REQUEST |= {"autoscaling": autoscaling.run, "what-if": what_if.run}
 ON_REQUEST |= {"why": why.run, "incidents": incidents.run, "incidents-quiet": incidents.run_quiet}
 ON_REQUEST |= {"outages": outages.run, "alertmanager": outages.run_alertmanager}
-ON_REQUEST |= {"tutorials": tutorials.run, "guides": guides.run}
+ON_REQUEST |= {"tutorial": tutorial.run, "tutorials": tutorials.run, "guides": guides.run}
 ON_REQUEST |= {"compose-lost-host": compose_pipes.lose_host, "compose-postgres-tls": compose_restrictions.run_postgres}
 ON_REQUEST |= {"spark-managed": team_batch.run_spark, "spark-team": team_spark.run, "snakemake": team_batch.run_snakemake}
 ON_REQUEST |= {"mpi": batch_queue.run_mpi, "shares-long": shares.run_minutes}
@@ -399,6 +400,7 @@ ON_REQUEST |= {"kafka": kafka.run, "opensearch": opensearch.run}
 ON_REQUEST |= {"cassandra": cassandra.run, "cassandra-scaling": cassandra.run_scaling}
 ON_REQUEST |= {"uninterrupted": uninterrupted.run, "placement": placement.run, "moves": moves.run, "grpc": ingress_grpc.run}
 ON_REQUEST |= {"hadoop": hadoop.run, "spark-standalone": spark_standalone.run, "storm": storm.run}
+ON_REQUEST |= {"dask": dask.run, "dask-teams": dask.run_teams}
 
 
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)

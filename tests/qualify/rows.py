@@ -96,7 +96,7 @@ def rows(seed: int) -> list[Row]:
         live("protection", "protection-long", "eviction-long", "idle-containers", "colocation-latency", "colocation-experiment"),
         live("job-systems", "hadoop", "spark-standalone", "storm"),
         live("manual", "tutorials", "guides"),
-        live("python-schedulers", "python-library", "scheduler-api"),
+        live("python-schedulers", "python-library", "scheduler-api", "tutorial", "dask", "dask-teams"),
         live("applications", "compose-proof", "compose-lost-host", "second-day", "other-builders"),
         live("sequences", "operations-proof"),
         live("data", "backups-proof", "backups-faults", "backups-features", "backups-cost", "backups-mounts", "patroni"),

@@ -25,13 +25,13 @@ FRUGAL = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xshare:auto -XX:-UsePerfData
 class StandIn:
     # The official image with its tag, as the example names it.
     image: str
-    # The directory in `files` that is copied over the root. It has the entrypoint and the launchers.
+    # The directory in `files` that is copied over the root, if it exists. It has the entrypoint and the launchers.
     files: str
     # For each directory, the artifacts `GROUP:NAME:VERSION` that are installed there with their dependencies.
     jars: dict[str, list[str]]
     # The image's configuration. Its `Env` overrides PATH, and is added to JAVA_HOME and FRUGAL.
     config: dict = field(default_factory=dict)
-    java: int = 21
+    java: int | None = 21
     java_home: str = "/opt/java/openjdk"
     user: str = "app"
     uid: int = 1000
@@ -98,10 +98,12 @@ def populate(root: Path, stand_in: StandIn) -> None:
     (root / "etc/passwd").write_text(f"root:x:0:0::/:/bin/sh\n{user}:x:{uid}:{uid}::/tmp:/bin/sh\n")
     (root / "etc/group").write_text(f"root:x:0:\n{user}:x:{uid}:\n")
     unused = shutil.ignore_patterns("jmods", "src.zip", "man", "include", "fonts", "ct.sym", "classes_nocoops*.jsa")
-    shutil.copytree(jdk(stand_in.java), root / stand_in.java_home[1:], ignore=unused, ignore_dangling_symlinks=True)
+    if stand_in.java:
+        shutil.copytree(jdk(stand_in.java), root / stand_in.java_home[1:], ignore=unused, ignore_dangling_symlinks=True)
     for directory, artifacts in stand_in.jars.items():
         shutil.copytree(jars(*artifacts), root / directory[1:], dirs_exist_ok=True)
-    shutil.copytree(FILES / stand_in.files, root, dirs_exist_ok=True)
+    if (FILES / stand_in.files).exists():
+        shutil.copytree(FILES / stand_in.files, root, dirs_exist_ok=True)
     if stand_in.finish:
         stand_in.finish(root)
     for directory in stand_in.owned:
