@@ -62,6 +62,20 @@ impl Wire for BuiltinWire {
         (info.health_check.is_some(), info.check.is_some())
     }
 
+    fn host_mounts(&self, cluster: &State, framework: FrameworkId) -> Vec<(String, bool)> {
+        let tasks = cluster.tasks_of(framework).filter(|task| !task.state.is_terminal());
+        let tasks = tasks.map(|task| convert::task::write_grouped(task).container);
+        let executors =
+            cluster.executors.values().filter(|executor| executor.key.framework == framework);
+        let executors = executors.map(|executor| convert::task::write_executor(executor).container);
+        let volumes = tasks.chain(executors).flatten().flat_map(|container| container.volumes);
+        volumes
+            .filter_map(|volume| {
+                Some((volume.host_path.clone()?, volume.mode() == v1::volume::Mode::Ro))
+            })
+            .collect()
+    }
+
     fn attribute(&self, agent: &Agent, name: &str) -> Option<String> {
         scheduler_render::attribute(agent, name)
     }

@@ -109,6 +109,11 @@ pub trait Wire: Debug + Sync {
     /// Returns whether a task was launched with a health check, and with a readiness check.
     fn checks(&self, task: &Task) -> (bool, bool);
 
+    /// Lists the host paths that a framework's tasks and executors mount, each with whether it is read-only.
+    fn host_mounts(&self, _: &statemachine::State, _: FrameworkId) -> Vec<(String, bool)> {
+        Vec::new()
+    }
+
     /// Formats an attribute of an agent whose value is not text.
     fn attribute(&self, agent: &Agent, name: &str) -> Option<String>;
 

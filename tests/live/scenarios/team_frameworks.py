@@ -48,8 +48,14 @@ def foreign_calls(site: Site, zebra: Framework, blog: Framework) -> None:
 def containers(site: Site, zebra: Framework, blog: Framework, services: dict[str, str]) -> None:
     site.ann.workloads("PUT", "secrets/zebra/password", "sesame")
     site.ann.run("image", "push", site.hosts.registry / "plain.tar", "zebra/app:1")
-    zebra.launch(task("server", SERVE, "mesolith.internal/zebra/app:1"))
+    shared = site.directory / "shared"
+    shared.mkdir()
+    site.admin.run("namespace", "share", "zebra", shared)
+    info = task("server", SERVE, "mesolith.internal/zebra/app:1")
+    info["container"]["volumes"] = [{"container_path": "/shared", "host_path": str(shared), "mode": "RW"}]
+    zebra.launch(info)
     server = zebra.address("server")
+    assert "kill those first" in site.admin.run("namespace", "unshare", "zebra", shared, status=1).stderr
     ready = f"until {reaches(server)} >/tmp/name; do sleep 0.2; done"
     confined = "grep 'Seccomp:.2' /proc/self/status && test $WORD = sesame && grep sesame /run/word"
     client = task("client", f"{ready} && {reaches('web', '$(cat /tmp/name)')} && {is_refused(services['blog'])} && {confined}")

@@ -201,7 +201,7 @@ impl Scheduler {
                 return Step { scheduler: self, host }.cancel_operation(id, caller);
             }
             Command::Platform(command) => {
-                services::check_frameworks(&self.state, view.cluster, command)?;
+                services::check_frameworks(&self.state, view, command)?;
             }
             _ => {}
         }

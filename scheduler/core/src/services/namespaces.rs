@@ -6,6 +6,7 @@ use statemachine::Principal;
 use statemachine::framework::Tenant;
 
 use super::command::Rejection;
+use crate::host::View;
 use crate::model::{Path, Spec, State, VolumeOwner};
 use crate::template::{MountSource, Template};
 
@@ -59,15 +60,39 @@ pub(super) fn check(state: &State, command: &platform_state::Command) -> Result<
     obstacle.map_or(Ok(()), |cause| Err(Rejection::Conflict(cause)))
 }
 
-/// Rejects the deletion of a namespace that has a framework, or a framework's reservation or volume.
+/// Rejects a change that would take a namespace, or a shared directory, from one of its frameworks.
 pub(crate) fn check_frameworks(
     state: &State,
-    cluster: &statemachine::State,
+    view: View<'_>,
     command: &platform_state::Command,
 ) -> Result<(), Rejection> {
-    let platform_state::Command::Namespaces(Command::DeleteNamespace { name }) = command else {
-        return Ok(());
-    };
+    let platform_state::Command::Namespaces(command) = command else { return Ok(()) };
+    match command {
+        Command::DeleteNamespace { name } => check_deletion(state, view.cluster, name),
+        Command::SetShare { namespace, path, mode } if *mode != Some(ShareMode::ReadWrite) => {
+            let needs_grant = |(own, is_read_only): &(String, bool)| {
+                own.trim_end_matches('/') == &**path && !(mode.is_some() && *is_read_only)
+            };
+            let user = view.cluster.frameworks.values().find(|framework| {
+                framework.tenant().is_some_and(|tenant| tenant.namespace == *namespace)
+                    && view.wire.host_mounts(view.cluster, framework.id).iter().any(needs_grant)
+            });
+            user.map_or(Ok(()), |framework| {
+                let id = &framework.wire_id;
+                Err(Rejection::Conflict(format!(
+                    "tasks of the framework '{id}' mount the directory; kill those first"
+                )))
+            })
+        }
+        _ => Ok(()),
+    }
+}
+
+fn check_deletion(
+    state: &State,
+    cluster: &statemachine::State,
+    name: &str,
+) -> Result<(), Rejection> {
     let Some(tenant) = state.platform.namespaces.tenant(name) else { return Ok(()) };
     let framework = cluster.frameworks.values().find(|it| it.tenant() == Some(&tenant));
     let framework = framework.map(|it| format!("the framework '{}'; tear that down", it.wire_id));
