@@ -240,7 +240,9 @@ fn tasks(is_docker: bool) -> impl Strategy<Value = Feature> {
 }
 
 /// Returns the launch of a member's service with this template, if that is admitted.
-fn service(client: &mut Client, template: &Value) -> Option<Operation> {
+fn service(client: &mut Client, framework: FrameworkId, template: &Value) -> Option<Operation> {
+    // It would hold the only offer.
+    client.harness.call(statemachine::framework::Teardown { framework });
     let containers = template["containers"].as_array()?;
     if containers.iter().any(Value::is_null) {
         return None;
@@ -248,7 +250,11 @@ fn service(client: &mut Client, template: &Value) -> Option<Operation> {
     let (status, _) = client
         .send("PUT /services", json!({"services": [{"id": "shop/web", "template": template}]}));
     (status < 300).then(|| {
-        client.harness.run(2, |_| ());
+        for _ in 0..20 {
+            if client.harness.instances("shop/web").is_empty() {
+                client.harness.run(1, |_| ());
+            }
+        }
         client.render("shop/web")
     })
 }
@@ -307,7 +313,7 @@ proptest! {
     fn a_task_is_admitted_and_rendered_like_a_service((task, container) in any::<bool>().prop_flat_map(tasks)) {
         let (mut client, framework) = shop();
         let admitted = admission(&client, framework).task(task_info(&task));
-        let expected = service(&mut client, &json!({"containers": [container], "network": {"cluster": {}}}));
+        let expected = service(&mut client, framework, &json!({"containers": [container], "network": {"cluster": {}}}));
         let expected = expected.map(|operation| reach(&operation.launch.expect("a LAUNCH").task_infos[0]));
         prop_assert_eq!(admitted.as_ref().ok().map(reach), expected, "{:?}", admitted);
     }
@@ -326,7 +332,7 @@ proptest! {
             message.attach(task_launch::Form::Typed, &mut process, None);
             reach(&TaskInfo { container: executor.container, ..process })
         });
-        let expected = service(&mut client, &json!({"containers": [container], "network": {"cluster": {}}}));
+        let expected = service(&mut client, framework, &json!({"containers": [container], "network": {"cluster": {}}}));
         let expected = expected.map(|operation| reach(&operation.launch.expect("a LAUNCH").task_infos[0]));
         prop_assert_eq!(admitted.as_ref().ok(), expected.as_ref(), "{:?}", admitted);
     }
@@ -356,7 +362,7 @@ proptest! {
             container["name"] = "main".into();
         }
         let pod = json!({"containers": [container], "pod": {"resources": {"cpus": 0.1, "mem": 32}}, "network": {"cluster": {}}});
-        let expected = service(&mut client, &pod).filter(|_| is_plain).and_then(|operation| operation.launch_group);
+        let expected = service(&mut client, framework, &pod).filter(|_| is_plain).and_then(|operation| operation.launch_group);
         let reach = |group: &LaunchGroup| (group.executor.container.clone(), reach(&group.task_group.tasks[0]));
         prop_assert_eq!(admitted.as_ref().ok().map(reach), expected.as_ref().map(reach), "{:?}", admitted);
     }
