@@ -15,6 +15,8 @@ const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/s
 const BYTES_MAX: usize = 2 << 20;
 /// Names the Unix socket by which an executor reaches the agent.
 pub const SOCKET: &str = "MESOS_DOMAIN_SOCKET";
+/// The value of [`SOCKET`] in a confined container. The path on the host can be below a mount of the container, such as `/dev/shm`.
+pub const CONFINED_SOCKET: &str = "/run/mesos/agent.sock";
 /// Maximum backoff of an executor that reconnects to a restarting agent.
 const SUBSCRIPTION_BACKOFF_MAX: Duration = Duration::from_secs(2);
 

@@ -48,15 +48,17 @@ pub(crate) async fn socket(config: &Flags) -> Result<Option<(UnixListener, PathB
 }
 
 /// Binds the socket of confined executors, which needs executor tokens. Without it, the agent rejects only those executors.
+/// Also returns its path in their containers.
 pub(crate) async fn confined_socket(config: &Flags) -> Option<(UnixListener, PathBuf)> {
     config.secrets.jwt_secret_key.as_ref()?;
     let path = config.runtime_dir().join(agent_model::layout::CONFINED_SOCKETS).join("agent.sock");
     let bound = bind_with_retries(async || make_socket(&path, &[])).await;
-    bound
+    let (listener, _) = bound
         .inspect_err(
             |error| tracing::warn!(%error, "cannot create the socket of confined executors"),
         )
-        .ok()
+        .ok()?;
+    Some((listener, agent_model::environment::CONFINED_SOCKET.into()))
 }
 
 /// Binds an address, with retries: a shim that a killed agent had just forked holds the socket until it calls `exec`.

@@ -12,6 +12,8 @@ from tenants.site import Caller, Site, site_of, template
 from scenarios.team_batch import save_python_image
 
 SERVE = "hostname >/tmp/index.html; exec httpd -f -p 80 -h /tmp"
+# These schedulers keep their offers, so each must leave resources to the others.
+LIMIT = "cpus:2;mem:1024;disk:256"
 PASSWORD = {"type": "REFERENCE", "reference": {"name": "zebra/password"}}
 
 
@@ -112,7 +114,7 @@ def volume(site: Site, zebra: Framework) -> Message:
     offered = [it for offer in zebra.offers for it in offer["resources"]]
     # The service `zebra/web` has reserved the others in the same role, and the quota is 2 CPUs.
     assert [it["disk"]["persistence"]["id"] for it in offered if "reservation" in it] == ["rows"], offered
-    assert sum(it["scalar"]["value"] for it in offered if it["name"] == "cpus") < 2, offered
+    assert sum(it["scalar"]["value"] for it in offered if it["name"] == "cpus") <= 2, offered
     assert "zebra:rows" in site.ann.run("backup", "status", "zebra", "--json").stdout
     assert "zebra" not in site.bob.run("backup", "status", "--json").stdout
     return created
@@ -131,8 +133,8 @@ def host_user(site: Site, services: dict[str, str]) -> None:
 
 def run(mesolith: str, rng: random.Random) -> None:
     with site_of(mesolith, hosts=1) as site:
-        site.admin.run("role", "set", "zebra", "--limit", "cpus:2;mem:1024;disk:256")
-        site.admin.run("role", "set", "blog", "--limit", "cpus:2;mem:1024;disk:256")
+        site.admin.run("role", "set", "zebra", "--limit", LIMIT)
+        site.admin.run("role", "set", "blog", "--limit", LIMIT)
         for caller, name in ((site.ann, "zebra"), (site.bob, "blog")):
             web = template(SERVE) | {"volumes": [{"name": "data", "size": 8}]}
             caller.workloads("PUT", "services", {"services": [{"id": f"{name}/web", "template": web}]})
@@ -148,7 +150,6 @@ def run(mesolith: str, rng: random.Random) -> None:
         containers(site, zebra, blog, services)
         foreign_calls(site, zebra, blog)
         group(zebra)
-        executor(site, zebra)
         volume(site, zebra)
         host_user(site, services)
         framework_views.check_end(site, zebra, blog)
@@ -159,3 +160,24 @@ def run(mesolith: str, rng: random.Random) -> None:
         successor = Framework(site.vic, "batch", id=zebra.id)
         successor.send("KILL", {"task_id": {"value": "server"}})
         successor.reach("server", "TASK_KILLED")
+
+
+def run_long(mesolith: str, rng: random.Random) -> None:
+    """Runs a custom executor, and restores a framework's volume as a member."""
+    with site_of(mesolith, hosts=1) as site:
+        site.admin.run("role", "set", "zebra", "--limit", LIMIT)
+        site.ann.workloads("PUT", "secrets/zebra/password", "sesame")
+        zebra = Framework(site.ann, "batch")
+        created = volume(site, zebra)
+        site.admin.run("backup", "enable", site.directory / "repository")
+        site.ann.run("backup", "now", "zebra")
+        zebra.launch(with_volume("eraser", "rm /data/rows", created))
+        zebra.reach("eraser", "TASK_FINISHED")
+        name = f"zebra:rows@{site.host.name}"
+        for caller in (site.bob, site.vic):
+            caller.run("backup", "restore-volume", name, status=1)
+        site.ann.run("backup", "restore-volume", name)
+        wait("the volume's offer", lambda: '"rows"' in json.dumps(zebra.offers))
+        zebra.launch(with_volume("reader", "grep one /data/rows", created))
+        zebra.reach("reader", "TASK_FINISHED")
+        executor(site, zebra)

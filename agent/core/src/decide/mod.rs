@@ -75,7 +75,7 @@ pub struct Settings {
     pub address: String,
     /// The Unix socket for executors, if enabled.
     pub socket: Option<PathBuf>,
-    /// The Unix socket for confined executors, which serves only the executor API, and requires a token.
+    /// The path at which confined executors find their socket. It serves only the executor API, and requires a token.
     pub confined_socket: Option<PathBuf>,
     /// Whether that port uses TLS.
     pub speaks_tls: bool,

@@ -40,6 +40,8 @@ pub(crate) struct LinuxFilesystem {
     layers: PathBuf,
     backend: Backend,
     work_dir: PathBuf,
+    /// The directory with the socket of confined executors.
+    confined_sockets: PathBuf,
     cgroups: CgroupMounts,
     /// Whether `--isolation` names this isolator. Otherwise it handles only containers that need it.
     is_selected: bool,
@@ -65,6 +67,7 @@ impl LinuxFilesystem {
             layers,
             backend,
             work_dir: config.work_dir.clone(),
+            confined_sockets: config.runtime_dir().join(agent_model::layout::CONFINED_SOCKETS),
             cgroups,
             is_selected,
             visible_sandboxes: config.visible_sandboxes,
@@ -131,7 +134,12 @@ impl Isolator for LinuxFilesystem {
             container.environment.iter().find(|(name, _)| name == environment::SOCKET);
         if let Some(directory) = socket_variable.and_then(|(_, socket)| Path::new(socket).parent())
         {
-            file_system.bind(directory, directory, true);
+            let source = if container.message.is_confined {
+                self.confined_sockets.as_path()
+            } else {
+                directory
+            };
+            file_system.bind(source, directory, true);
         }
         self.cgroups.add(spec, &mut file_system);
         spec.file_system = Some(file_system);
