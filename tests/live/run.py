@@ -376,6 +376,7 @@ ON_REQUEST |= {"outages": outages.run, "alertmanager": outages.run_alertmanager}
 ON_REQUEST |= {"tutorial": tutorial.run, "tutorials": tutorials.run, "guides": guides.run}
 ON_REQUEST |= {"compose-lost-host": compose_pipes.lose_host, "compose-postgres-tls": compose_restrictions.run_postgres}
 ON_REQUEST |= {"spark-managed": team_batch.run_spark, "spark-team": team_spark.run, "snakemake": team_batch.run_snakemake}
+ON_REQUEST |= {"team-frameworks-long": team_frameworks.run_long}
 ON_REQUEST |= {"mpi": batch_queue.run_mpi, "shares-long": shares.run_minutes}
 ON_REQUEST |= {"nodes-recovery": nodes.run_recovery, "nodes-hour": nodes.run_hour, "nodes-benchmark": nodes_benchmark.run}
 ON_REQUEST |= {"compose-proof": compose_proof.run, "compose-benchmark": compose_proof.run_benchmark}

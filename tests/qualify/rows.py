@@ -86,7 +86,7 @@ def rows(seed: int) -> list[Row]:
         live("rollouts", "rollouts-proof", "rollouts-applications", "swarm-comparison"),
         live("spark", "spark-coarse", "spark-fine", "spark-managed", "spark-team", "spark-isolated", "spark-preempted"),
         live("lending", "lending-long"),
-        live("projects", "compose-projects", "compose-viewers", "compose-postgres-tls", "team-data"),
+        live("projects", "compose-projects", "compose-viewers", "compose-postgres-tls", "team-data", "team-frameworks-long"),
         live("releases", "compose-releases", "compose-releases-long", "project-routes"),
         live("scaling", "autoscaling", "what-if"),
         live("placement", "placement"),
