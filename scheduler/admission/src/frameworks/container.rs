@@ -102,6 +102,9 @@ fn image(info: &ContainerInfo, fields: &mut Fields) -> Option<Image> {
     let unknown =
         [("port_mappings", !port_mappings.is_empty()), ("volume_driver", volume_driver.is_some())];
     fields.unsupported("container.docker.", &unknown);
+    // Spark names its network in a parameter too.
+    let default = container_model::Setting::Network(CLUSTER_NETWORK.into());
+    let parameters = parameters.iter().map(|it| Parameter::new(&it.key, &it.value));
     Some(Image {
         name: name.clone(),
         runtime: Runtime::Docker,
@@ -109,7 +112,7 @@ fn image(info: &ContainerInfo, fields: &mut Fields) -> Option<Image> {
         // A `DockerInfo` has no field for a login.
         pull_secret: image.and_then(|image| image.pull_secret),
         privileged: docker.privileged(),
-        parameters: parameters.iter().map(|it| Parameter::new(&it.key, &it.value)).collect(),
+        parameters: parameters.filter(|it| it.setting() != Some(&default)).collect(),
     })
 }
 

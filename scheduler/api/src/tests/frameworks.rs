@@ -155,6 +155,9 @@ fn docker_features() -> Vec<Feature> {
         json!({"container": {"docker": {"privileged": true}}}),
         json!({"image": {"privileged": true}}),
     ));
+    let named =
+        json!({"network": "USER", "parameters": [{"key": "net", "value": "mesolith-cluster"}]});
+    all.push((json!({"container": {"docker": named}}), json!({})));
     for docker in [
         json!({"network": "HOST"}),
         json!({"network": "BRIDGE"}),
