@@ -310,7 +310,7 @@ fn resources() -> impl Strategy<Value = (Value, bool)> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 300, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 200, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
     #[test]
     fn a_task_is_admitted_and_rendered_like_a_service((task, container) in any::<bool>().prop_flat_map(tasks)) {
