@@ -200,7 +200,8 @@ async fn add_evidence(master: &Arc<Master>, parts: &Parts, report: &mut Report, 
 }
 
 async fn complete(master: &Arc<Master>, parts: &Parts, incident: &mut Incident) {
-    if incident.object == "framework" {
+    // Only a namespace's framework has a stored log.
+    if incident.object == "framework" && !task_usage::names::is_framework(&incident.name) {
         return;
     }
     match incident.code() {
