@@ -164,6 +164,7 @@ from scenarios import (
     team_acls,
     team_arrays,
     team_batch,
+    team_clients,
     team_data,
     team_frameworks,
     team_scheduler,
@@ -384,6 +385,7 @@ ON_REQUEST |= {"rollouts-proof": bad_releases.run_proof, "rollouts-applications"
 ON_REQUEST |= {"swarm-comparison": bad_releases.run_swarm}
 ON_REQUEST |= {"second-day": compose_second_day.run, "compose-traefik": compose_traefik.run}
 ON_REQUEST |= {"retirement": retirement.run, "team-scheduler": team_scheduler.run}
+ON_REQUEST |= {"libmesos-team": team_clients.run}
 ON_REQUEST |= {"usage-benchmark": usage.run_benchmark}
 ON_REQUEST |= {"ingress-long": ingress.run_long, "h2spec": ingress_local.run_h2spec, "ingress-sites": ingress_sites.run}
 ON_REQUEST |= {"backups-cost": backups_cost.run, "backups-mounts": backups_mounts.run, "backups-saved": backups_saved.run}

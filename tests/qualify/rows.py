@@ -85,6 +85,7 @@ def rows(seed: int) -> list[Row]:
         Row("soak", {"soak": "SOAK_MINUTES=60 tests/live/run soak"}),
         live("rollouts", "rollouts-proof", "rollouts-applications", "swarm-comparison"),
         live("spark", "spark-coarse", "spark-fine", "spark-managed", "spark-team", "spark-isolated", "spark-preempted"),
+        live("libmesos-team", "libmesos-team"),
         live("lending", "lending-long"),
         live("projects", "compose-projects", "compose-viewers", "compose-postgres-tls", "team-data", "team-frameworks-long"),
         live("releases", "compose-releases", "compose-releases-long", "project-routes"),
