@@ -24,6 +24,7 @@ pub mod shares;
 pub mod shrink;
 pub mod sim_event;
 pub mod storage;
+pub mod tenants;
 pub mod trace;
 pub mod volumes;
 pub mod world;

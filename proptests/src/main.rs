@@ -14,7 +14,8 @@ use proptests::placement::{openb, spread};
 use proptests::shares::{Mix, Share, measure};
 use proptests::volumes::operations;
 use proptests::{
-    Outcome, Plan, PlanError, Shape, failover, run, shrink::shrink, violations, volumes,
+    Outcome, Plan, PlanError, Shape, failover, lending, run, shrink::shrink, tenants, violations,
+    volumes,
 };
 
 /// The same allocator as in `mesolith`.
@@ -59,6 +60,10 @@ struct Options {
     /// Lend idle CPUs and guarantees to preemptible jobs while their owners come and go. With --bugs, plant the bugs of lending.
     #[arg(long, conflicts_with_all = ["bug", "plan", "services", "shares", "volumes", "hours", "write"])]
     lending: bool,
+    /// Drain the agents of two namespaces' frameworks, which refuse, hoard offers and crash. With --bugs, plant the bugs of tenants.
+    #[arg(long, conflicts_with_all = ["bug", "plan", "services", "sharing", "shares", "lending", "volumes"])]
+    #[arg(conflicts_with_all = ["operations", "failover", "spread", "openb", "hours", "write"])]
+    tenants: bool,
     /// Move and restore volumes under faults, and check their contents. With --bugs, plant the bugs of transfers.
     #[arg(long, conflicts_with_all = ["bug", "plan", "services", "shares", "hours", "write"])]
     volumes: bool,
@@ -118,6 +123,9 @@ fn hours(text: &str) -> Result<f64, String> {
 /// A simulation of moves or restores, for a seed and a planted bug.
 type Transfers = fn(u64, Option<&'static str>) -> volumes::Outcome;
 
+/// A simulation that returns its violation, for a seed and a planted bug.
+type Site = fn(u64, Option<&'static str>) -> Result<(), String>;
+
 fn main() -> ExitCode {
     let options = Options::parse();
     let outcome = match &options.plan {
@@ -137,7 +145,8 @@ fn main() -> ExitCode {
         _ if options.openb.is_some() => {
             Ok(options.openb.iter().map(|directory| pack_trace(directory, &options)).sum())
         }
-        _ if options.lending => Ok(run_lending(&options)),
+        _ if options.lending => Ok(run_site(&options, lending::run, &lending::BUGS)),
+        _ if options.tenants => Ok(run_site(&options, tenants::run, &tenants::BUGS)),
         _ if options.bugs => Ok(hunt(&options)),
         _ if options.shares => Ok(compare_shares(&options)),
         Some(path) => run_plan_file(path, &options),
@@ -198,8 +207,7 @@ fn hunt(options: &Options) -> u64 {
 }
 
 /// Returns the number of seeds with a violation, or of undetected bugs.
-fn run_lending(options: &Options) -> u64 {
-    use proptests::lending::{BUGS, run};
+fn run_site(options: &Options, run: Site, bugs: &[(&'static str, &str)]) -> u64 {
     let first = options.seed.unwrap_or_else(seed_from_clock);
     let violations = |bug| {
         let seeds = (0..options.seeds).map(move |more| first.wrapping_add(more));
@@ -207,7 +215,7 @@ fn run_lending(options: &Options) -> u64 {
     };
     let mut failures = 0;
     if options.bugs {
-        for (bug, invariant) in BUGS {
+        for &(bug, invariant) in bugs {
             let found =
                 violations(Some(bug)).find(|(_, violation)| violation.starts_with(invariant));
             failures += u64::from(found.is_none());

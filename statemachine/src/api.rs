@@ -15,11 +15,15 @@ pub mod agent {
     pub use crate::commands::agent::deactivate::{Deactivate, Reactivate};
     pub use crate::commands::agent::disconnect::{Cause, Disconnect};
     pub use crate::commands::agent::drain::DrainAgent;
+    pub use crate::commands::agent::drain::consent::DrainWithConsent;
     pub use crate::commands::agent::force_unreachable::GiveUp;
     pub use crate::commands::agent::gone::MarkGone;
     pub use crate::commands::agent::oversubscribe::Oversubscribe;
     pub use crate::commands::agent::register::{ExecutorReport, Register, TaskReport};
     pub use crate::commands::agent::unregister::Unregister;
+    pub use crate::events::agent::consent::{
+        DrainConsentRequested, DrainConsentResolved, Resolution,
+    };
     pub use crate::events::agent::drain::{
         AgentDeactivated, AgentDrained, AgentDraining, AgentReactivated,
     };
@@ -72,6 +76,7 @@ pub mod framework {
 
 /// Maintenance schedules, machine modes and inverse offers.
 pub mod maintenance {
+    pub use crate::commands::maintenance::consent::CONSENT_TIMEOUT_MS;
     pub use crate::commands::maintenance::modes::{StartMaintenance, StopMaintenance};
     pub use crate::commands::maintenance::respond::AnswerInverseOffers;
     pub use crate::commands::maintenance::schedule::UpdateSchedule;
@@ -80,13 +85,14 @@ pub mod maintenance {
         MaintenanceScheduled,
     };
     pub use crate::model::maintenance::{
-        Inverse, InverseOffer, Machine, Maintenance, Mode, Unavailability, Window,
+        Consent, Inverse, InverseOffer, Machine, Maintenance, Mode, Unavailability, Window,
     };
 }
 
 /// Offers, offer constraints and offer filters.
 pub mod offer {
     pub use crate::commands::offer::accept::{Accept, OfferReference, Operation};
+    pub use crate::commands::offer::allocate::TENANT_OFFER_TIMEOUT_MS;
     pub use crate::commands::offer::builtin::{LendResources, PreemptOffers};
     pub use crate::commands::offer::decline::Decline;
     pub use crate::commands::offer::filter::{REFUSE_DEFAULT_MS, REFUSE_MAX_MS, refusal_ms};

@@ -53,7 +53,7 @@ impl Fairness {
                     if transition.cause == "ProposeOffers" {
                         self.took(offer.agent, transition.at)?;
                     }
-                    self.offered(offer, transition.before, transition.at)?;
+                    self.offered(offer, transition)?;
                 }
             }
             // From then on the shares alone determine the order.
@@ -117,7 +117,8 @@ impl Fairness {
         })
     }
 
-    fn offered(&mut self, offer: &OfferSpec, state: &State, at: Time) -> Result<(), Violation> {
+    fn offered(&mut self, offer: &OfferSpec, transition: &Transition<'_>) -> Result<(), Violation> {
+        let (state, at) = (transition.before, transition.at);
         let connected = state.frameworks.values().filter(|it| it.connection.is_connected());
         let clients = connected.flat_map(|framework| {
             let roles = framework.description.roles.iter();
@@ -139,7 +140,8 @@ impl Fairness {
                 continue;
             }
             let (before, latest) = self.skipped.get(&client).copied().unwrap_or_default();
-            if is_overused && Some(client.0) != self.overuse.0 {
+            let is_useless = is_overused || limits::split(transition.after, &client.1, offer);
+            if is_useless && Some(client.0) != self.overuse.0 {
                 skipped.insert(client, (before, latest));
                 continue;
             }

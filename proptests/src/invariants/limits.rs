@@ -1,6 +1,7 @@
 //! No decision takes a role above its quota limit. Consumption is recomputed from tasks, executors,
 //! offers and agents.
 
+use statemachine::offer::OfferSpec;
 use statemachine::resources::{Name, Resource, Resources};
 use statemachine::{Role, State};
 
@@ -37,6 +38,22 @@ pub(super) fn allow_some(state: &State, role: &Role, resources: &Resources) -> b
             quota.limits.get(name).is_none_or(|limit| consumed(state, limited, name) < limit.0)
         })
     })
+}
+
+/// Returns whether a limit leaves a role only the CPUs or only the memory of an offer, in the state after that offer. Frameworks
+/// without a use for one of the two are then passed over.
+pub(super) fn split(state: &State, role: &Role, offer: &OfferSpec) -> bool {
+    let is_limited = |role: &Role| {
+        state
+            .quotas
+            .iter()
+            .any(|(limited, quota)| role.is_within(limited) && !quota.limits.is_empty())
+    };
+    let mut holders = state.offers.values().filter(|it| it.agent == offer.agent);
+    let has_both = [Name::Cpus, Name::Mem]
+        .iter()
+        .all(|name| allow_some(state, role, &offer.resources.filtered(|it| it.name == *name)));
+    !has_both && (is_limited(role) || holders.any(|it| is_limited(&it.role)))
 }
 
 /// Returns the consumption of a role and its descendants in thousandths: reservations, used or not, and allocated

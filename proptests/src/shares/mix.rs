@@ -26,6 +26,8 @@ pub(super) struct Tenant {
     pub(super) role: &'static str,
     /// The weight of its role.
     pub(super) weight: u32,
+    /// The quota limit of its role, in CPUs.
+    pub(super) limit: Option<u32>,
     pub(super) work: Work,
     pub(super) cpus: u32,
     pub(super) mem: u32,
@@ -48,6 +50,7 @@ impl Tenant {
         Self {
             role,
             weight: 1,
+            limit: None,
             work,
             cpus: 1,
             mem: 128,
@@ -98,6 +101,7 @@ impl Mix {
             Tenant { undeclared: Overuse { millicpus: 0, memory_mb: 2048 }, mem: 1000, ..a };
         let disguised = Tenant { undeclared: Overuse { millicpus: 3000, memory_mb: 0 }, ..a };
         let mut known = Self::of_unequal_tasks();
+        known.extend(Self::with_limits());
         known.extend([
             (mix(&[database, Tenant { weight: 2, mem: 1000, ..b }]), Some("OverusePlacedInto")),
             (
@@ -169,6 +173,25 @@ impl Mix {
             (Self { agents: 1, ..mix(&[Tenant { seconds: 8, ..array }, large]) }, None),
             (Self { agents: 1, ..mix(&[framework, Tenant { cpus: 4, ..a }]) }, None),
             (mix(&[Tenant { seconds: 15, ..large }, periodic]), None),
+        ]
+    }
+
+    /// Returns the known mixes in which the role with the largest weight is at its limit.
+    fn with_limits() -> Vec<(Self, Option<&'static str>)> {
+        let mix = |tenants: &[Tenant]| Self { agents: 1, cpus: 14, tenants: tenants.to_vec() };
+        let [capped, heavy, light] = [("a", 10), ("b", 3), ("c", 1)].map(|(role, weight)| Tenant {
+            weight,
+            seconds: 4,
+            has_filter: false,
+            ..Tenant::new(role, Work::Framework)
+        });
+        let capped = Tenant { limit: Some(2), ..capped };
+        let [heavy, light] = [heavy, light].map(|tenant| Tenant { has_filter: true, ..tenant });
+        let slow = Tenant { answer_ms: 2000, seconds: 600, ..capped };
+        vec![
+            (mix(&[capped, heavy, light]), None),
+            (mix(&[slow, heavy, light]), None),
+            (mix(&[Tenant { work: Work::Array, ..capped }, heavy, light]), None),
         ]
     }
 

@@ -12,6 +12,7 @@ pub(super) fn fair_tasks(mix: &Mix) -> Vec<f64> {
             .map(|used| (level * f64::from(tenant.weight) / peers as f64 - used).max(0.0));
         let [cpus, mem] = mix.fractions(tenant);
         let tasks = f64::min(left[0] / cpus, left[1] / mem);
+        let tasks = tenant.limit.map_or(tasks, |limit| tasks.min(f64::from(limit / tenant.cpus)));
         if let Work::Service(instances) = tenant.work {
             tasks.min(f64::from(instances))
         } else {

@@ -8,6 +8,7 @@ use scheduler_core::testing::{definition, job_spec, path, spec};
 use scheduler_core::{jobs, services};
 use statemachine::cluster::Weigh;
 use statemachine::offer::{Accept, Decline, Offer, Operation};
+use statemachine::quota::{Before, Quota, SetQuotas};
 use statemachine::resources::{Name, Scalar};
 use statemachine::task::{Acknowledge, Task, Update};
 use statemachine::testing::command_task;
@@ -53,6 +54,11 @@ impl<'a> Tenants<'a> {
         let (tenant, name) = (self.mix.tenants[position], format!("tenant{position}"));
         self.leader
             .call(Weigh { weights: vec![(tenant.role.into(), u64::from(tenant.weight) * 1000)] })?;
+        if let Some(cpus) = tenant.limit {
+            let limits = [(Name::Cpus, Scalar(i64::from(cpus) * 1000))].into();
+            let quotas = vec![(tenant.role.into(), Quota { limits, ..Quota::default() })];
+            self.leader.call(SetQuotas { quotas, force: false, before: Before::Any })?;
+        }
         undeclared::deploy(&mut self.leader, &tenant)?;
         match tenant.work {
             Work::Framework => {

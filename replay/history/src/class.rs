@@ -115,6 +115,8 @@ impl<'a> Class<'a> {
             | Event::AgentUnregistered(_)
             | Event::AgentsSpared(_)
             | Event::CallRemembered(_)
+            | Event::DrainConsentRequested(_)
+            | Event::DrainConsentResolved(_)
             | Event::EpochStarted(_)
             | Event::ExecutorAdopted(_)
             | Event::ExecutorEnded(_)

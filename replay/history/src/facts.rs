@@ -158,6 +158,14 @@ impl Describer<'_> {
                     .optional("mark_gone", it.mark_gone.then_some("true"))
             }
             Event::AgentDrained(it) => self.agent(it.id),
+            Event::DrainConsentRequested(it) => {
+                let frameworks = it.frameworks.iter().map(|id| self.names.framework(*id)).collect();
+                self.agent(it.agent).list("framework_ids", frameworks)
+            }
+            Event::DrainConsentResolved(it) => self
+                .agent(it.agent)
+                .framework(it.framework)
+                .text("resolution", it.resolution.name()),
             Event::AgentsSpared(it) => {
                 let agents = it.agents.iter().map(|id| self.names.agent(*id)).collect();
                 let why = match it.why {

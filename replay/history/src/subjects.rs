@@ -100,6 +100,7 @@ fn index_keys<'a>(event: &'a Event, emit: &mut impl FnMut(IndexKey<'a>)) {
         Event::AgentForgotten(it) => emit(IndexKey::Agent(it.id)),
         Event::AgentDeactivated(it) => emit(IndexKey::Agent(it.id)),
         Event::AgentDraining(it) => emit(IndexKey::Agent(it.id)),
+        Event::DrainConsentResolved(it) => emit(IndexKey::Agent(it.agent)),
         Event::AgentsSpared(it) => it.agents.iter().for_each(|id| emit(IndexKey::Agent(*id))),
         Event::AgentAdopted(it) => emit(IndexKey::Agent(it.id)),
         Event::FrameworkAdopted(it) => emit(IndexKey::Framework(it.id)),

@@ -145,15 +145,13 @@ fn limited_cluster(text: &str) -> (Tape, FrameworkId) {
 }
 
 #[test]
-fn names_an_exhausted_limit_before_during_and_after_a_useless_offer() {
+fn names_an_exhausted_limit_that_prevents_all_offers() {
     let (mut tape, framework) = limited_cluster("cpus:1;mem:32768");
-    let message = "role 'batch' consumes 1 of its limit of 1 cpus, so offers contain no cpus";
-    let expected = ("LIMIT".to_owned(), message.to_owned());
-    assert_eq!(verdict_without_needs(&tape), expected);
     tape.step("Allocate", World::allocate);
-    assert_eq!(verdict_without_needs(&tape), expected);
-    decline_all(&mut tape, framework);
-    assert_eq!(verdict_without_needs(&tape), expected);
+    assert_eq!(tape.world.offers(framework), []);
+    let (verdict, message) = verdict_without_needs(&tape);
+    let cause = "role 'batch' consumes 1 of its limit of 1 cpus";
+    assert!(verdict == "LIMIT" && message.starts_with(cause), "{verdict}: {message}");
 }
 
 #[test]

@@ -16,17 +16,18 @@ use crate::model::allocation::state::AllocatorState;
 use crate::model::context::Context;
 use crate::model::framework::Framework;
 use crate::model::offer::Offer;
-use crate::model::quota::{Amounts, counts};
+use crate::model::quota::{Amounts, counts, self_and_ancestors};
 use crate::model::settings::LeaderSettings;
 use crate::model::state::State;
 use crate::types::capability::framework as capability;
-use crate::types::id::{AgentId, FrameworkId};
-use crate::types::resources::{Name, Quantities, Resource, Scalar, Value};
+use crate::types::id::{AgentId, FrameworkId, Role};
+use crate::types::resources::{Name, Quantities, Resource, Resources, Scalar, Value};
 use crate::types::time::Time;
 
 /// Builds a [`CandidateAgent`] for each agent, in ascending id order.
 pub(super) struct CandidateAgents<'a> {
     book: &'a AllocatorState,
+    state: &'a State,
     settings: &'a LeaderSettings,
     now: Time,
     turns: AgentCursor<'a, (AgentId, ResourceClass), Turn>,
@@ -37,7 +38,7 @@ impl<'a> CandidateAgents<'a> {
     pub(super) fn new(state: &'a State, context: &'a Context) -> Self {
         let (book, settings, now) = (&state.book, &*context.settings, context.now);
         let (turns, agent_filters) = (book.turns.cursor(), book.filters.cursor());
-        Self { book, settings, now, turns, agent_filters }
+        Self { book, state, settings, now, turns, agent_filters }
     }
 
     /// Returns the candidate for an agent. Precomputed `sums` avoid inspecting each resource on most agents
@@ -72,6 +73,8 @@ impl<'a> CandidateAgents<'a> {
                 .map(|(_, agent_filters)| agent_filters),
             holds: &[],
             spare_memory: None,
+            state: self.state,
+            has_limited_offer: Cell::new(false),
             of_free,
             turns,
             free: match sums {
@@ -104,6 +107,9 @@ pub(super) struct CandidateAgent<'a> {
     pub(super) holds: &'a [Hold],
     /// The framework that overuses memory here, and the unreserved thousandths that others can still be offered.
     spare_memory: Option<(FrameworkId, Cell<i64>)>,
+    state: &'a State,
+    /// Whether this cycle has offered a part of it to a role with a quota limit.
+    has_limited_offer: Cell<bool>,
     /// The offer rotation for the agent's free resources.
     of_free: Option<&'a Turn>,
     /// All rotations, if the agent has any.
@@ -122,8 +128,9 @@ impl<'a> CandidateAgent<'a> {
         });
     }
 
-    /// Counts an offer against the memory that is not overused.
-    pub(super) fn note_offer(&self, offered: &FreeResources) {
+    /// Notes an offer of this cycle, and counts it against the memory that is not overused.
+    pub(super) fn note_offer(&self, role: &Role, offered: &FreeResources) {
+        self.has_limited_offer.set(self.has_limited_offer.get() || self.is_limited(role));
         if let Some((_, spare)) = &self.spare_memory {
             spare.set(spare.get().saturating_sub(offered.counted().get(&Name::Mem).0));
         }
@@ -145,7 +152,7 @@ impl<'a> CandidateAgent<'a> {
             return Err(Obstacle::Whitelist);
         }
         let minimums = client.minimums.unwrap_or(self.minimums());
-        if !open.meets(minimums) {
+        if !open.meets(minimums) || self.is_split(client, open) {
             return Err(insufficient);
         }
         let capabilities = client.capabilities;
@@ -192,6 +199,44 @@ impl<'a> CandidateAgent<'a> {
         let blocks =
             |agent_filters| blocks(agent_filters, &client.key(), fit.resources(), self.now);
         if agent_filters.is_some_and(blocks) { Err(Obstacle::Filter) } else { Ok(fit.into_owned()) }
+    }
+
+    /// Returns whether `open` has CPUs without memory, or memory without CPUs, although the agent has the other unused: the role's
+    /// limit withholds it, or it is offered to a role with a limit (`docs/internals/decisions/allocation.md#split-agents`).
+    fn is_split(&self, client: &Client<'_>, open: &FreeResources) -> bool {
+        let has = |name| open.quantities().get(name) > Scalar(0);
+        let lacking = match (has(&Name::Cpus), has(&Name::Mem)) {
+            (true, false) => Name::Mem,
+            (false, true) => Name::Cpus,
+            _ => return false,
+        };
+        // These frameworks have a use for one of the two, and so do operations on reservations and volumes.
+        let can_use = client.minimums.is_some()
+            || client.capabilities.has(capability::REVOCABLE_RESOURCES)
+            || client.capabilities.has(capability::EVACUATES_TASKS);
+        if can_use || !open.resources().iter().all(counts) {
+            return false;
+        }
+        let has_lacking =
+            |resources: &Resources| resources.iter().any(|it| it.name == lacking && counts(it));
+        let offers = self.agent.offers.iter().filter_map(|id| self.state.offers.get(id));
+        let holders: Vec<_> = offers.filter(|offer| has_lacking(&offer.resources)).collect();
+        // A framework can merge its own offers.
+        if holders.iter().any(|it| it.framework == client.framework.id && it.role == *client.role) {
+            return false;
+        }
+        let is_cut = self.has_limited_offer.get() || self.is_limited(client.role);
+        is_cut && has_lacking(&self.agent.free())
+            || holders.iter().any(|it| self.is_limited(&it.role))
+    }
+
+    /// Returns whether a role or one of its ancestors has a limit on CPUs or memory.
+    fn is_limited(&self, role: &Role) -> bool {
+        let mut quotas =
+            self_and_ancestors(role).filter_map(|role| self.state.quotas.get(&Role::from(role)));
+        !self.state.quotas.is_empty()
+            && quotas
+                .any(|it| [Name::Cpus, Name::Mem].iter().any(|name| it.limits.contains_key(name)))
     }
 
     /// Returns the rotation of frameworks that have already declined the agent.

@@ -18,7 +18,7 @@ use crate::model::context::Context;
 use crate::model::offer::OfferSpec;
 use crate::model::quota::Amounts;
 use crate::model::state::State;
-use crate::types::id::AgentId;
+use crate::types::id::{AgentId, Role};
 use crate::types::resources::{Quantities, Scalar};
 
 /// The number of offers that ends a cycle, which keeps the journal entry within a few MB. The next cycle starts
@@ -70,7 +70,9 @@ pub(crate) fn run(
     }
     let offers = Vec::with_capacity(candidates.len().min(OFFERS_PER_CYCLE_MAX));
     let (pass, bytes, effort) = (Pass::Guarantees, 0, 0);
-    let mut cycle = Cycle { tree, headroom, lowest_minimums, pass, trace, offers, bytes, effort };
+    let demoted = state.book.hoarding.demoted(context.now);
+    let mut cycle =
+        Cycle { tree, headroom, lowest_minimums, demoted, pass, trace, offers, bytes, effort };
     for candidate in &mut candidates {
         if cycle.headroom.is_met() || cycle.is_full() {
             break;
@@ -137,6 +139,8 @@ struct Cycle<'a, 's, T> {
     headroom: Headroom<'s>,
     /// No framework accepts less than this.
     lowest_minimums: &'a [Amounts],
+    /// The roles whose namespace's frameworks are offered only what no other framework is eligible for.
+    demoted: BTreeSet<&'s Role>,
     pass: Pass,
     trace: &'a mut T,
     offers: Vec<OfferSpec>,
@@ -191,7 +195,7 @@ impl<'s, T: Trace> Cycle<'_, 's, T> {
             return;
         };
         self.headroom.charge(self.tree.account(location.group), &pool.counted());
-        candidate.note_offer(&pool);
+        candidate.note_offer(role, &pool);
         let charge = pool.charge();
         let (role, agent, resources) = (role.clone(), candidate.agent.id, pool.into_resources());
         let offer = OfferSpec { framework, role, agent, resources };
@@ -205,7 +209,19 @@ impl<'s, T: Trace> Cycle<'_, 's, T> {
     }
 
     fn choose(&mut self, candidate: &CandidateAgent<'s>, left: &FreeResources) -> Option<Choice> {
-        let Self { tree, headroom, lowest_minimums, pass, trace, effort, .. } = self;
+        self.search(candidate, left, true).or_else(|| {
+            let has_demoted = self.pass == Pass::Shares && !self.demoted.is_empty();
+            has_demoted.then(|| self.search(candidate, left, false))?
+        })
+    }
+
+    fn search(
+        &mut self,
+        candidate: &CandidateAgent<'s>,
+        left: &FreeResources,
+        skips_demoted: bool,
+    ) -> Option<Choice> {
+        let Self { tree, headroom, lowest_minimums, demoted, pass, trace, effort, .. } = self;
         let (tree, headroom, pass, trace) = (&*tree, &*headroom, *pass, &mut **trace);
         let (mask, deferred, mut exhausted) = (PartitionMask::ALL, Vec::new(), Vec::new());
         let sink = &mut exhausted;
@@ -213,6 +229,7 @@ impl<'s, T: Trace> Cycle<'_, 's, T> {
             tree,
             headroom,
             lowest_minimums,
+            skipped: skips_demoted.then_some(&*demoted),
             pass,
             trace,
             candidate,

@@ -33,6 +33,7 @@ mod tree;
 
 pub use crate::model::allocation::allocations::{Held, Holding};
 pub use crate::model::allocation::filters::{Filters, OFFER_FILTERS_MAX, OfferFilter};
+pub use crate::model::allocation::hoarding::Hoarding;
 pub use crate::model::allocation::roster::Roster;
 pub use crate::model::allocation::rotation::{ASKED_MAX, Turns};
 pub use crate::model::allocation::state::AllocatorState;

@@ -144,7 +144,7 @@ impl Validator<'_> {
             self.checks += 1;
             let Some(granted) = self.eligible(agent, pool, recipient) else { continue };
             self.headroom.charge(self.headroom.account(&recipient.role), &granted.counted());
-            agent.note_offer(&granted);
+            agent.note_offer(&recipient.role, &granted);
             let resources = granted.into_resources();
             *pool = std::mem::take(pool).without(&resources);
             self.bytes += resources.bytes();

@@ -31,6 +31,8 @@ pub(super) struct Search<'a, 's, T> {
     pub(super) headroom: &'a Headroom<'s>,
     /// No framework accepts less than this.
     pub(super) lowest_minimums: &'a [Amounts],
+    /// The roles in which the frameworks of a namespace are passed over.
+    pub(super) skipped: Option<&'a BTreeSet<&'s Role>>,
     pub(super) pass: Pass,
     pub(super) trace: &'a mut T,
     pub(super) candidate: &'a CandidateAgent<'s>,
@@ -170,8 +172,13 @@ impl<T: Trace> Search<'_, '_, T> {
         if self.trace.is_deaf() && !open.meets(self.lowest_minimums) {
             return None; // Below every client's minimum.
         }
+        let skips_tenants = self.skipped.is_some_and(|roles| roles.contains(role));
         clients.find_map(|index| {
             let (id, location) = (sorter.framework(index), ClientIndex { group, index });
+            if skips_tenants && tree.framework(id)?.tenant().is_some() {
+                self.trace.passed_over(self.candidate.agent.id, (id, role), Obstacle::Turn);
+                return None;
+            }
             if self.trace.is_deaf() && self.defer((id, role), location, None, deferral) {
                 return None; // Reconsidered only if no other client is eligible.
             }

@@ -46,7 +46,7 @@ pub enum Obstacle {
     /// An offer filter covers the resources.
     Filter,
     /// The framework recently declined these resources, and other frameworks have not been offered them since
-    /// (`docs/internals/decisions/allocation.md#offer-rotation`).
+    /// (`docs/internals/decisions/allocation.md#offer-rotation`). Or its namespace has hoarded offers, and ranks last.
     Turn,
     /// The role or an ancestor has reached its quota limit.
     Limit,

@@ -103,6 +103,8 @@ commands! {
     ReactivateAgent(crate::commands::agent::deactivate::Reactivate),
     /// An operator drains an agent.
     DrainAgent(crate::commands::agent::drain::DrainAgent),
+    /// A drain operation drains an agent, and first asks the frameworks of namespaces.
+    DrainWithConsent(crate::commands::agent::drain::consent::DrainWithConsent),
     /// An idempotent or conditional operator call.
     Guarded(guard::Guarded),
     /// An operator replaces the maintenance schedule.
@@ -159,6 +161,9 @@ impl Command {
     pub fn cause(&self) -> &'static str {
         if matches!(self, Self::AdmitAgent(_)) {
             return "RegisterAgent";
+        }
+        if matches!(self, Self::DrainWithConsent(_)) {
+            return "DrainAgent";
         }
         if let Self::Guarded(guarded) = self { guarded.command.cause() } else { self.name() }
     }

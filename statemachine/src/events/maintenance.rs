@@ -97,7 +97,7 @@ impl Apply for InverseOffersMade {
             let inverse = Inverse { offer: Some(id), until: self.until, ..before };
             state.maintenance.inverse.insert(key, inverse);
             state.maintenance.offers.insert(id, key);
-            let Some(unavailability) = state.unavailability(*agent) else { continue };
+            let Some(unavailability) = state.announced_period(key) else { continue };
             let offer = InverseOffer { id, framework: *framework, agent: *agent, unavailability };
             by_framework.entry(*framework).or_default().push(offer);
         }
@@ -129,6 +129,11 @@ impl Apply for InverseOffersAnswered {
                 inverse.offer = None;
                 inverse.answer = Some((self.accepts, at));
                 inverse.until = self.until;
+            }
+            if !self.accepts
+                && let Some(consent) = state.maintenance.consents.get_mut(&key)
+            {
+                consent.refused_at.get_or_insert(at);
             }
         }
     }

@@ -185,6 +185,10 @@ events! {
     64 => InverseOffersMade(maintenance::InverseOffersMade),
     /// A framework accepted or declined inverse offers.
     65 => InverseOffersAnswered(maintenance::InverseOffersAnswered),
+    /// A drain asked frameworks before it kills their tasks.
+    68 => DrainConsentRequested(crate::events::agent::consent::DrainConsentRequested) since SAFE_DEFAULTS,
+    /// A drain no longer waits for a framework.
+    69 => DrainConsentResolved(crate::events::agent::consent::DrainConsentResolved) since SAFE_DEFAULTS,
     /// An operation was rejected.
     51 => OperationRefused(crate::model::framework::outcome::OperationRefused),
     /// A removal limit deferred marking agents unreachable.

@@ -44,6 +44,9 @@ impl Apply for OffersMade {
             });
             state.cluster.offers += 1;
             state.add_offer(offer.clone());
+            if state.tenant_of(spec.framework).is_some() {
+                state.book.hoarding.begin(offer.id, at);
+            }
             by_framework.entry(spec.framework).or_default().push(offer);
         }
         for (framework, offers) in by_framework {

@@ -48,13 +48,22 @@ fn check_all(state: &State) -> Vec<Violation> {
         format!("agents {concerned:?} are on scheduled machines, not {counted:?}")
     });
     for (key, inverse) in &maintenance.inverse {
-        let known = counted.contains(&key.0) && state.frameworks.contains_key(&key.1);
+        let is_asked = counted.contains(&key.0) || maintenance.consents.contains_key(key);
+        let known = is_asked && state.frameworks.contains_key(&key.1);
         ensure(&mut violations, NAME, known, || {
             format!("framework {} has an unexpected inverse offer for agent {}", key.1, key.0)
         });
         let filed = inverse.offer.is_none_or(|offer| maintenance.offers.get(&offer) == Some(key));
         ensure(&mut violations, NAME, filed, || {
             format!("an inverse offer to framework {} about agent {} is not indexed", key.1, key.0)
+        });
+    }
+    for (agent, framework) in maintenance.consents.keys() {
+        let known = state.agents.contains_key(agent) && state.frameworks.contains_key(framework);
+        ensure(&mut violations, NAME, known, || {
+            format!(
+                "the drain of agent {agent} waits for framework {framework}, but one of them is removed"
+            )
         });
     }
     let outstanding =

@@ -1,7 +1,7 @@
 //! The maintenance schedule, machine modes and inverse offers.
 //!
 //! A machine in no window is UP. A scheduled machine is DRAINING, and frameworks that use it receive inverse
-//! offers. A DOWN machine has no agents.
+//! offers. A DOWN machine has no agents. A drain can use inverse offers too, to ask for a framework's [`Consent`].
 
 use std::sync::Arc;
 
@@ -69,6 +69,17 @@ pub struct Inverse {
     pub until: Option<Time>,
 }
 
+/// A drain's request to kill the tasks of one framework, which it spares meanwhile.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Consent {
+    /// When the drain started.
+    #[serde(rename = "t")]
+    pub asked_at: Time,
+    /// When the framework first declined an inverse offer. The refusal stands until it accepts one.
+    #[serde(rename = "r", default, skip_serializing_if = "Option::is_none")]
+    pub refused_at: Option<Time>,
+}
+
 /// An inverse offer, as sent to its framework.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InverseOffer {
@@ -78,7 +89,7 @@ pub struct InverseOffer {
     pub framework: FrameworkId,
     /// The agent.
     pub agent: AgentId,
-    /// The machine's maintenance period.
+    /// The machine's maintenance period, or that of the drain.
     pub unavailability: Unavailability,
 }
 
@@ -100,6 +111,9 @@ pub struct Maintenance {
     /// The outstanding inverse offers.
     #[serde(rename = "o")]
     pub offers: OrdMap<OfferId, (AgentId, FrameworkId)>,
+    /// The consents that drains wait for.
+    #[serde(rename = "c", default, skip_serializing_if = "OrdMap::is_empty")]
+    pub consents: OrdMap<(AgentId, FrameworkId), Consent>,
 }
 
 impl Machine {
@@ -112,7 +126,10 @@ impl Machine {
 impl Maintenance {
     /// Returns whether there is no maintenance state.
     pub fn is_empty(&self) -> bool {
-        self.windows.is_empty() && self.machines.is_empty() && self.inverse.is_empty()
+        self.windows.is_empty()
+            && self.machines.is_empty()
+            && self.inverse.is_empty()
+            && self.consents.is_empty()
     }
 }
 

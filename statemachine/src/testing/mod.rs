@@ -6,6 +6,7 @@
 mod cycle;
 pub mod mutation;
 mod restore;
+mod tenants;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -9,7 +9,8 @@ use statemachine::adoption::{
 use statemachine::agent::{
     AgentDeactivated, AgentDisconnected, AgentDrained, AgentDraining, AgentForgotten, AgentGone,
     AgentNamed, AgentOversubscribed, AgentReactivated, AgentRegistered, AgentReregistered,
-    AgentUnreachable, AgentUnregistered, AgentsSpared, Attribute, Domain, Spared,
+    AgentUnreachable, AgentUnregistered, AgentsSpared, Attribute, Domain, DrainConsentRequested,
+    DrainConsentResolved, Resolution, Spared,
 };
 use statemachine::cluster::{
     EpochStarted, FeatureLevel, FeatureLevelRaised, HistoryForgotten, LeaderElected, WeightsUpdated,
@@ -276,6 +277,13 @@ fn agent_events() -> Vec<Event> {
         AgentReactivated { id }.into(),
         AgentDraining { id, max_grace_ns: Some(9_000), mark_gone: true }.into(),
         AgentDrained { id }.into(),
+        DrainConsentRequested { agent: id, frameworks: vec![FrameworkId(3)] }.into(),
+        DrainConsentResolved {
+            agent: id,
+            framework: FrameworkId(3),
+            resolution: Resolution::Accepted,
+        }
+        .into(),
         AgentsSpared { agents: vec![id, AgentId(6)], until: Time(9), why: Spared::Recovery }.into(),
         AgentsSpared { agents: vec![id], until: Time(9), why: Spared::Rate }.into(),
         AgentOversubscribed { id, estimate: resources() }.into(),

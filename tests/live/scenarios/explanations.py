@@ -101,8 +101,8 @@ def check_quota(shell: Shell) -> None:
     shell.spawn("execute", "--role=analytics", "--name=first", "--command=exec sleep 600")
     shell.wait_for_task("first", lambda it: it["state"] == "TASK_RUNNING")
     shell.spawn("execute", "--role=analytics", "--name=second", "--command=true")
-    wait("a declined offer", lambda: shell.run("events", "--role=analytics", "--event=OffersDeclined").stdout)
     name = "mesolith execute second"
+    wait("the second framework", lambda: name in shell.run("framework", "list").stdout)
     for command in (["framework", "explain", name], ["replay", "why-not", "--framework", name]):
         [agent] = shell.json(*command)["roles"][0]["agents"]
         assert agent["verdict"] == "LIMIT" and "role 'analytics' consumes 1 of its limit of 1 cpus" in agent["message"], agent

@@ -158,6 +158,7 @@ codes! {
     RESTART_POLICY = "restart-policy", "service", Viewers, Plan, Warning, IfLasting;
     UPDATE_LIMIT = "update-limit", "service", Viewers, Plan, Warning, Requested;
     MEMBER_SET = "member-set", "service", Viewers, Plan, Warning, Requested;
+    CONSENT = "consent", "framework", Members, Plan, Warning, Requested;
     PROMOTION = "promotion", "service", Viewers, Plan, Warning, Requested;
     PAUSED = "paused", "job", Viewers, Plan, Warning, Requested;
     EARLIER_RUN = "earlier-run", "job", Viewers, Plan, Warning, Requested;

@@ -7,7 +7,7 @@ use history::describer;
 use history::moment;
 use history::names::Names;
 use scheduler_core::model::{Eviction, PREEMPTED};
-use statemachine::agent::Spared;
+use statemachine::agent::{Resolution, Spared};
 use statemachine::task::Task;
 use statemachine::{
     AgentId, Batch, Event, ExecutorKey, FrameworkId, Record, Source, State, Status, TaskId,
@@ -36,6 +36,8 @@ pub(super) struct Follower<'a> {
     /// The other tasks of the task group.
     siblings: Vec<TaskId>,
     is_evicted: bool,
+    /// Whether a drain waits for its framework's consent.
+    is_spared: bool,
     motive: Motive,
     ending: Ending,
 }
@@ -60,6 +62,7 @@ impl<'a> Follower<'a> {
             before: None,
             siblings,
             is_evicted: false,
+            is_spared: false,
             motive: Motive::default(),
             ending: Ending::new(launch.executor.is_none()),
         }
@@ -334,12 +337,38 @@ impl<'a> Follower<'a> {
             Event::ExecutorEnded(event) if self.is_executor(&event.key) => {
                 Some(format!("its executor exited with wait status {}", event.status))
             }
-            Event::AgentDraining(event) if Some(event.id) == self.launch.agent => {
-                self.ending.note_kill_request(Some(context.index), "its agent was drained");
-                Some("its agent is being drained".into())
-            }
-            _ => None,
+            _ => self.of_drain(event, context.index),
         }
+    }
+
+    fn of_drain(&mut self, event: &Event, index: u64) -> Option<String> {
+        let (agent, framework) = (self.launch.agent?, self.key.framework);
+        let words = match event {
+            Event::DrainConsentRequested(it) if it.agent == agent => {
+                self.is_spared = it.frameworks.contains(&framework);
+                return None;
+            }
+            Event::AgentReactivated(it) if it.id == agent => {
+                self.is_spared = false;
+                return None;
+            }
+            Event::AgentDraining(it) if it.id == agent && self.is_spared => {
+                return Some("its agent is being drained, and its framework is asked first".into());
+            }
+            Event::AgentDraining(it) if it.id == agent => "its agent is being drained",
+            Event::DrainConsentResolved(it) if (it.agent, it.framework) == (agent, framework) => {
+                self.is_spared = false;
+                match it.resolution {
+                    Resolution::Accepted => "its framework accepted the drain",
+                    Resolution::Unanswered => "its framework did not respond to the drain in time",
+                    Resolution::Overridden => "the drain proceeds without its framework's consent",
+                    Resolution::Vacated => return None,
+                }
+            }
+            _ => return None,
+        };
+        self.ending.note_kill_request(Some(index), "its agent was drained");
+        Some(words.into())
     }
 
     fn of_framework(

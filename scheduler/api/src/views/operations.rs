@@ -61,6 +61,7 @@ fn may_view_volume(context: Context<'_>, volume: &str) -> bool {
 fn may_view_effect(context: Context<'_>, effect: &Effect) -> bool {
     effect.workload().is_none_or(|workload| may_view_workload(context, &workload))
         && effect.volume().is_none_or(|volume| may_view_volume(context, volume))
+        && (!matches!(effect, Effect::FrameworkAsked { .. }) || context.may_view_all())
         && effect.stored().is_none_or(|name| secrets::may_view(context.permissions, name))
 }
 
@@ -90,7 +91,9 @@ fn wait(context: Context<'_>, wait: &Wait) -> Option<OperationWait> {
         Wait::ClusterBackup => {
             (progress(CLUSTER).filter(|_| is_administrator(context.permissions)), true)
         }
-        Wait::Tasks(_) | Wait::Acknowledgement { .. } => (None, context.may_view_all()),
+        Wait::Tasks(_) | Wait::Consent { .. } | Wait::Acknowledgement { .. } => {
+            (None, context.may_view_all())
+        }
         _ => (None, true),
     };
     let text = format!("{wait}{}", progress.map_or_default(|text| format!(": {text}")));

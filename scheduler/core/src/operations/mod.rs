@@ -14,7 +14,7 @@ mod restore;
 mod retirement;
 mod wait;
 
-pub use self::drain::draining_waits;
+pub use self::drain::{consent_wait, draining_waits};
 use self::driver::Driver;
 pub(crate) use self::driver::{Action, Context, Move, Next};
 pub use self::host::data::check_mesos_removal;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use platform_state::backups::Phase;
 use platform_state::conditions::Code;
 use statemachine::TaskId;
+use statemachine::maintenance::CONSENT_TIMEOUT_MS;
 
 use crate::model::operations::Effect;
 use crate::model::{JobName, Path, Workload};
@@ -30,6 +31,14 @@ pub enum Wait {
     Removal { workload: Workload, reason: Option<waits::Wait> },
     /// This many tasks of a job are running.
     Job { name: JobName, count: usize },
+    /// A namespace's framework has not accepted the inverse offer for a host. `task` is the first that the drain spares.
+    Consent {
+        framework: Arc<str>,
+        namespace: Arc<str>,
+        host: Arc<str>,
+        task: TaskId,
+        is_refused: bool,
+    },
     /// This many tasks of other frameworks are being killed.
     Tasks(usize),
     /// The agent has not reported the end of tasks that no service, job or framework has any more.
@@ -85,6 +94,7 @@ impl Wait {
             }
             Self::Instances { .. } | Self::Tasks(_) | Self::Remnants => Code::STOPPING,
             Self::Turn { .. } => Code::MEMBER_SET,
+            Self::Consent { .. } => Code::CONSENT,
             Self::Job { .. } => Code::RUNNING_JOB,
             Self::Acknowledgement { .. } => Code::ACKNOWLEDGEMENT,
             Self::Agent(_) => Code::AGENT_DISCONNECTED,
@@ -156,6 +166,16 @@ impl fmt::Display for Wait {
             Self::Job { name, count } => {
                 write!(f, "job {name}: waits for {count} task(s) to finish")
             }
+            Self::Consent { framework, namespace, host, task, is_refused: true } => write!(
+                f,
+                "framework {framework} of {namespace} refuses to have its tasks on {host} stopped; to override that, \
+                 run `mesolith task kill {task} --framework {framework}`, or drain with --max-grace-period"
+            ),
+            Self::Consent { framework, namespace, host, .. } => write!(
+                f,
+                "framework {framework} of {namespace} has not responded to the inverse offer for {host}; it has {} seconds",
+                CONSENT_TIMEOUT_MS / 1000
+            ),
             Self::Tasks(count) => {
                 write!(f, "waits for {count} task(s) of Mesos frameworks to stop")
             }

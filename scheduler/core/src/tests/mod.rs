@@ -5,6 +5,7 @@ mod contact;
 mod container_data;
 mod data;
 mod deployments;
+mod drain_consent;
 mod drained_containers;
 mod drains;
 mod end_causes;

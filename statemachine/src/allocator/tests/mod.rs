@@ -7,3 +7,4 @@ mod fairness;
 mod properties;
 mod proposals;
 mod rules;
+mod tenants;

@@ -1,7 +1,8 @@
-//! Creates inverse offers for frameworks that use machines scheduled for maintenance.
+//! Creates inverse offers for frameworks that use machines scheduled for maintenance, or whose consent a drain waits for.
 
 use std::collections::BTreeSet;
 
+use super::consent::review_consents;
 use crate::allocator::cycle::OFFERS_PER_CYCLE_MAX;
 use crate::commands::draft::Draft;
 use crate::events::maintenance::InverseOffersMade;
@@ -9,23 +10,23 @@ use crate::model::state::State;
 use crate::types::id::{AgentId, FrameworkId, OfferId};
 use crate::types::time::Time;
 
-/// Makes inverse offers to active frameworks with resources on agents scheduled for maintenance, unless one is
-/// outstanding or filtered. An inverse offer that exceeds the offer timeout is replaced.
+/// Makes inverse offers to active frameworks that a drain waits for, or that have resources on agents scheduled for
+/// maintenance, unless one is outstanding or filtered. An inverse offer that exceeds the offer timeout is replaced.
 pub(crate) fn make_inverse_offers(draft: &mut Draft<'_>, agents: Option<&[AgentId]>) {
+    review_consents(draft);
     let state = draft.state();
-    if state.maintenance.agents.is_empty() {
-        return;
-    }
     let now = draft.context().now;
     let in_scope = |agent: &&AgentId| agents.is_none_or(|agents| agents.contains(agent));
-    let mut offers = Vec::new();
+    let consents = state.maintenance.consents.keys().filter(|(agent, _)| in_scope(&agent));
+    let mut asked: BTreeSet<_> = consents.copied().collect();
     for agent in state.maintenance.agents.iter().filter(in_scope) {
-        let is_reachable = state.agents.get(agent).is_some_and(|it| it.is_reachable());
-        let holders = if is_reachable { holders(state, *agent) } else { BTreeSet::new() };
-        let due = holders.into_iter().filter(|framework| is_due(state, *agent, *framework, now));
-        offers.extend(due.map(|framework| (framework, *agent)));
+        if state.agents.get(agent).is_some_and(|it| it.is_reachable()) {
+            asked.extend(holders(state, *agent).into_iter().map(|framework| (*agent, framework)));
+        }
     }
-    offers.truncate(OFFERS_PER_CYCLE_MAX);
+    let due = asked.into_iter().filter(|(agent, framework)| is_due(state, *agent, *framework, now));
+    let offers: Vec<_> =
+        due.take(OFFERS_PER_CYCLE_MAX).map(|(agent, framework)| (framework, agent)).collect();
     if !offers.is_empty() {
         let first = Some(OfferId(draft.state().cluster.offers));
         let until = draft.context().settings.offer_timeout_ms.map(|after| now.after_ms(after));

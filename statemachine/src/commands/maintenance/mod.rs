@@ -1,5 +1,6 @@
 //! Commands for maintenance schedules, machine modes and inverse offers.
 
+pub(crate) mod consent;
 pub(crate) mod inverse;
 pub(crate) mod modes;
 pub(crate) mod respond;

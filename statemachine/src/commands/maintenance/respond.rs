@@ -2,6 +2,7 @@
 
 use crate::commands::draft::{Decide, Draft, Reply};
 use crate::commands::offer::filter::refusal_ms;
+use crate::events::agent::consent::{DrainConsentResolved, Resolution};
 use crate::events::maintenance::InverseOffersAnswered;
 use crate::types::id::{FrameworkId, OfferId};
 use crate::types::rejection::Rejection;
@@ -31,11 +32,19 @@ impl Decide for AnswerInverseOffers {
         let mut offers: Vec<_> = self.offers.iter().filter(is_own).copied().collect();
         offers.sort_unstable();
         offers.dedup();
+        let keys = offers.iter().filter_map(|id| outstanding.get(id)).copied();
+        let consented: Vec<_> = keys
+            .filter(|key| self.accepts && state.maintenance.consents.contains_key(key))
+            .collect();
         if !offers.is_empty() {
             let context = draft.context();
             let after = refusal_ms(self.refuse_seconds, context);
             let until = after.map(|after| context.now.after_ms(after));
             draft.record(InverseOffersAnswered { offers, accepts: self.accepts, until });
+        }
+        for (agent, framework) in consented {
+            let resolution = Resolution::Accepted;
+            draft.record(DrainConsentResolved { agent, framework, resolution });
         }
         Ok(Reply::Done)
     }

@@ -15,14 +15,22 @@ use crate::model::state::State;
 use crate::types::id::OfferId;
 use crate::types::rejection::Rejection;
 
+/// The timeout of the offers to a namespace's frameworks, unless `--offer-timeout` is shorter.
+pub const TENANT_OFFER_TIMEOUT_MS: u64 = 10_000;
+
 impl Allocate {
     /// Records the offers and inverse offers of this cycle.
     fn record(&self, draft: &mut Draft<'_>, offers: Vec<OfferSpec>, is_cut_short: bool) -> Reply {
-        let context = draft.context();
-        if !offers.is_empty() {
-            let until = context.settings.offer_timeout_ms.map(|after| context.now.after_ms(after));
-            let first = Some(OfferId(draft.state().cluster.offers));
-            draft.record(OffersMade { offers, until, first });
+        let (now, timeout) = (draft.context().now, draft.context().settings.offer_timeout_ms);
+        let (of_tenants, others): (Vec<_>, Vec<_>) =
+            offers.into_iter().partition(|it| draft.state().tenant_of(it.framework).is_some());
+        let shorter = timeout.unwrap_or(u64::MAX).min(TENANT_OFFER_TIMEOUT_MS);
+        for (offers, timeout) in [(others, timeout), (of_tenants, Some(shorter))] {
+            if !offers.is_empty() {
+                let until = timeout.map(|after| now.after_ms(after));
+                let first = Some(OfferId(draft.state().cluster.offers));
+                draft.record(OffersMade { offers, until, first });
+            }
         }
         make_inverse_offers(draft, self.agents.as_deref());
         if is_cut_short { Reply::Unfinished } else { Reply::Done }

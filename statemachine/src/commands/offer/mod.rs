@@ -1,7 +1,7 @@
 //! Commands that make, accept and decline offers.
 
 pub(crate) mod accept;
-mod allocate;
+pub(crate) mod allocate;
 pub(crate) mod builtin;
 pub(crate) mod decline;
 pub(crate) mod filter;

@@ -37,6 +37,7 @@ impl Apply for AgentDeactivated {
 impl Apply for AgentReactivated {
     fn apply(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
         state.emptied.remove(&self.id);
+        state.withdraw_consents(self.id, effects);
         let Some(agent) = state.agent_mut(self.id) else { return };
         agent.deactivated = false;
         if agent.drain.take().is_some() {
@@ -93,8 +94,9 @@ impl Apply for AgentDraining {
 }
 
 impl Apply for AgentDrained {
-    fn apply(&self, state: &mut State, _at: Time, _effects: &mut Vec<Effect>) {
+    fn apply(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
         state.emptied.remove(&self.id);
+        state.withdraw_consents(self.id, effects);
         let drain = state.agent_mut(self.id).and_then(|agent| agent.drain.as_mut());
         if let Some(drain) = drain {
             drain.state = DrainState::Drained;

@@ -1,5 +1,6 @@
 //! Events that disconnect or remove a framework.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -160,8 +161,19 @@ fn complete(state: &mut State, id: FrameworkId, at: Time, effects: &mut Vec<Effe
     state.note_history(at, state.cluster.retention.completed_framework_age_ms);
     state.completed_frameworks.push_back(Arc::new(CompletedFramework { framework, ended_at: at }));
     while state.completed_frameworks.len() > state.cluster.retention.completed_frameworks as usize {
-        state.completed_frameworks.pop_front();
+        let position = first_to_prune(state);
+        state.completed_frameworks.remove(position);
     }
+}
+
+/// Returns the position of the oldest completed framework of the namespace that has the most, so that one namespace cannot
+/// displace the history of the others. The frameworks outside namespaces count as one.
+fn first_to_prune(state: &State) -> usize {
+    let mut groups = BTreeMap::new();
+    for (position, completed) in state.completed_frameworks.iter().enumerate() {
+        groups.entry(completed.framework.tenant()).or_insert((0_usize, Reverse(position))).0 += 1;
+    }
+    groups.into_values().max().map_or(0, |(_, Reverse(position))| position)
 }
 
 /// A removed framework's containers on an agent stopped, which frees their resources.

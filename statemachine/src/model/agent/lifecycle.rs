@@ -67,6 +67,11 @@ impl Drain {
     pub fn runs(&self) -> bool {
         self.state == DrainState::Draining
     }
+
+    /// Returns when its maximum grace period ends, after which it waits for no framework.
+    pub fn deadline(&self) -> Option<Time> {
+        self.max_grace_ns.map(|grace| self.started_at.after_ms(grace / 1_000_000))
+    }
 }
 
 /// The resources that a removed framework still occupies on an agent. Like those of tasks, they are not counted as used

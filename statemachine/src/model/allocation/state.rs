@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::allocations::{Held, Holding};
 use super::filters::Filters;
+use super::hoarding::Hoarding;
 use super::roster::Roster;
 use super::rotation::{ClientKey, Turns};
 use crate::types::alter::alter;
@@ -36,6 +37,9 @@ pub struct AllocatorState {
     /// The offer rotations: frameworks that were offered an agent's free resources and used none.
     #[serde(rename = "w", default, skip_serializing_if = "Turns::is_empty")]
     pub turns: Turns,
+    /// How long the frameworks of namespaces keep their offers.
+    #[serde(rename = "ho", default, skip_serializing_if = "Hoarding::is_empty")]
+    pub hoarding: Hoarding,
     /// Agents with reserved, revocable or shared resources, or with GPUs. Derived, and not stored in snapshots.
     #[serde(skip)]
     pub special: OrdSet<AgentId>,

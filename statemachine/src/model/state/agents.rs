@@ -97,6 +97,7 @@ impl State {
     pub(crate) fn dismiss(&mut self, agent: AgentId, effects: &mut Vec<Effect>) {
         self.rescind_agent(agent, effects);
         self.rescind_inverse_offers(agent, effects);
+        self.withdraw_consents(agent, effects);
         let executors: Vec<_> =
             self.executors_on(agent).map(|executor| executor.key.clone()).collect();
         for key in executors {

@@ -43,6 +43,7 @@ impl State {
     /// Removes an outstanding offer and frees its resources.
     pub(crate) fn remove_offer(&mut self, offer: OfferId) -> Option<Arc<Offer>> {
         let offer = self.offers.remove(&offer)?;
+        self.book.hoarding.end(offer.id, &offer.role, self.cluster.elected_at, self.cluster.now);
         let client = (offer.framework, offer.role.clone());
         self.book.refund(&client, offer.agent, &offer.resources);
         self.mark_free(offer.agent, &offer.resources, |agent| {

@@ -49,24 +49,27 @@ impl State {
     /// Rescinds an agent's inverse offers and discards the responses.
     pub(crate) fn rescind_inverse_offers(&mut self, agent: AgentId, effects: &mut Vec<Effect>) {
         let first = (agent, FrameworkId(0));
-        let entries: Vec<_> = self
-            .maintenance
-            .inverse
-            .range(first..)
-            .take_while(|(key, _)| key.0 == agent)
-            .map(|(key, inverse)| (*key, inverse.offer))
-            .collect();
-        for (key, offer) in entries {
-            self.maintenance.inverse.remove(&key);
-            if let Some(offer) = offer {
-                self.maintenance.offers.remove(&offer);
-                self.send(key.1, FrameworkMessage::InverseRescinded(offer), effects);
-            }
+        let keys = self.maintenance.inverse.range(first..).map(|(key, _)| *key);
+        let keys: Vec<_> = keys.take_while(|key| key.0 == agent).collect();
+        for key in keys {
+            self.rescind_inverse_offer(key, effects);
+        }
+    }
+
+    /// Rescinds a framework's inverse offer for an agent, and discards its response.
+    pub(super) fn rescind_inverse_offer(
+        &mut self,
+        key: (AgentId, FrameworkId),
+        effects: &mut Vec<Effect>,
+    ) {
+        if let Some(offer) = self.maintenance.inverse.remove(&key).and_then(|it| it.offer) {
+            self.maintenance.offers.remove(&offer);
+            self.send(key.1, FrameworkMessage::InverseRescinded(offer), effects);
         }
     }
 
     /// Removes the inverse offers of a disconnected or removed framework. Its responses remain visible to operators
-    /// until it is removed.
+    /// until it is removed. A drain asks its next scheduler at once.
     pub(crate) fn remove_inverse_offers(&mut self, framework: FrameworkId, is_removed: bool) {
         let inverse = &mut self.maintenance.inverse;
         let keys: Vec<_> = inverse.keys().filter(|key| key.1 == framework).copied().collect();
@@ -76,9 +79,14 @@ impl State {
                 self.maintenance.offers.remove(&offer);
                 entry.until = None;
             }
-            if is_removed || entry.answer.is_none() {
+            if is_removed || entry.answer.is_none() || self.maintenance.consents.contains_key(&key)
+            {
                 inverse.remove(&key);
             }
+        }
+        if is_removed {
+            let asked = std::mem::take(&mut self.maintenance.consents).into_iter();
+            self.maintenance.consents = asked.filter(|(key, _)| key.1 != framework).collect();
         }
     }
 
@@ -99,7 +107,7 @@ impl State {
         let offers = self.maintenance.offers.iter().filter(|(_, key)| key.1 == framework);
         offers
             .filter_map(|(id, (agent, framework))| {
-                let unavailability = self.unavailability(*agent)?;
+                let unavailability = self.announced_period((*agent, *framework))?;
                 let (id, agent, framework) = (*id, *agent, *framework);
                 Some(InverseOffer { id, framework, agent, unavailability })
             })

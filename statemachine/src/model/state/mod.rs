@@ -1,6 +1,7 @@
 //! The replicated cluster state. Only applying an event changes it.
 
 mod agents;
+mod consents;
 mod frameworks;
 pub(crate) mod history;
 mod ledger;

@@ -205,7 +205,8 @@ impl State {
                 framework.description.capabilities.has(capability::framework::EVACUATES_TASKS)
             })
         };
-        if task.kill.is_none() && (drain.is_none() || evacuates()) {
+        let is_asked = || self.maintenance.consents.contains_key(&(task.agent, task.key.framework));
+        if task.kill.is_none() && (drain.is_none() || evacuates() || is_asked()) {
             return None;
         }
         let given = task.kill.as_ref().map(|kill| kill.policy.clone());

@@ -63,6 +63,11 @@ pub enum Effect {
     JobInterrupted(JobName),
     /// The tasks of other frameworks are killed.
     TasksKilled,
+    /// The tasks of this framework of a namespace are killed only with its consent.
+    FrameworkAsked {
+        id: Arc<str>,
+        namespace: Arc<str>,
+    },
     VolumeMoved(Arc<str>),
     /// The volume stays on an agent that runs nothing.
     VolumeLeft(Arc<str>),
@@ -178,6 +183,7 @@ impl Effect {
                 | Self::Replaced(_)
                 | Self::StoppedLast(_)
                 | Self::JobAwaited(_)
+                | Self::FrameworkAsked { .. }
                 | Self::VolumesSaved(_)
                 | Self::ClusterSaved
                 | Self::CopyKept { .. }
@@ -303,6 +309,9 @@ impl fmt::Display for Effect {
                 write!(f, "job {name} is interrupted unless it finishes within the grace period")
             }
             Self::TasksKilled => f.write_str("any tasks of Mesos frameworks are killed"),
+            Self::FrameworkAsked { id, namespace } => {
+                write!(f, "framework {id} of {namespace} is asked first, and can delay that")
+            }
             Self::VolumeMoved(volume) => write!(f, "volume {volume} moves to another host"),
             Self::VolumeLeft(volume) => write!(f, "volume {volume} stays on the host"),
             Self::VolumeDestroyed(volume) => write!(f, "volume {volume} is destroyed"),

@@ -9,10 +9,10 @@ mod tasks;
 use std::sync::Arc;
 
 use platform_state::backups::{self, Phase, Source, Transfer};
-use statemachine::agent::{Deactivate, DrainAgent, Reactivate};
+use statemachine::agent::{Deactivate, DrainAgent, DrainWithConsent, Reactivate};
 
 use self::plan::{Forecast, forecast, transfer_of};
-pub use self::tasks::draining_waits;
+pub use self::tasks::{consent_wait, draining_waits};
 use super::driver::{Action, Context, Driver, Move};
 use super::host::images;
 use super::host::inspection::{Inspection, Progress};
@@ -101,7 +101,9 @@ impl Drain {
         let Some(transfer) = moves.into_iter().next() else {
             let command =
                 DrainAgent { mark_gone: self.delegates_removal(context), ..self.command() };
-            return Ok(Some(self.to(DrainStage::Draining, vec![Action::cluster(command)])));
+            return Ok(Some(
+                self.to(DrainStage::Draining, vec![Action::cluster(DrainWithConsent(command))]),
+            ));
         };
         let (numbers, action) = context.start_transfers(vec![transfer])?;
         Ok(numbers.first().map(|number| self.to(DrainStage::Moving(*number), vec![action])))

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use platform_state::backups::{Transfer, Volume};
 use statemachine::AgentId;
+use statemachine::agent::DrainWithConsent;
 use statemachine::resources::Resources;
 
 use crate::drain::{Departure, Treatment, departures};
@@ -85,8 +86,19 @@ pub(super) fn forecast(drain: &Drain, state: &State, view: View<'_>) -> Result<F
     // They can launch tasks on the agent until its volumes have moved.
     let has_frameworks = view.cluster.frameworks.keys().any(|id| Some(*id) != state.framework);
     effects.extend(has_frameworks.then_some(Effect::TasksKilled));
+    effects.extend(asked_frameworks(view.cluster, drain.agent));
     effects.extend(drain.options.mark_gone.then_some(Effect::AgentRemoved));
     Ok(Forecast { plan: Plan { effects: effects.into_iter().collect() }, moves, users })
+}
+
+/// Announces the frameworks whose consent the drain would wait for now.
+fn asked_frameworks(cluster: &statemachine::State, agent: AgentId) -> impl Iterator<Item = Effect> {
+    let agent = cluster.agents.get(&agent).into_iter();
+    agent.flat_map(|agent| DrainWithConsent::frameworks(cluster, agent)).filter_map(|id| {
+        let framework = cluster.frameworks.get(&id)?;
+        let namespace = framework.tenant()?.namespace.clone();
+        Some(Effect::FrameworkAsked { id: framework.wire_id.clone(), namespace })
+    })
 }
 
 /// Rejects a drain that would leave more members of a set stopped than its rule allows, and so wait forever.

@@ -1,6 +1,6 @@
 //! Marks a drained agent gone, unless its tasks have left data while they stopped.
 
-use statemachine::agent::{DrainAgent, MarkGone};
+use statemachine::agent::{DrainAgent, DrainWithConsent, MarkGone};
 
 use crate::model::operations::{Drain, Verdict};
 use crate::operations::driver::{Action, Context, Move, Next};
@@ -28,7 +28,7 @@ impl Drain {
     pub(super) fn resume_removal(&self, context: Context<'_>) -> Option<Move> {
         (!self.delegates_removal(context) || self.check_data(context).is_err()).then(|| {
             let command = DrainAgent { mark_gone: false, ..self.command() };
-            self.to(self.stage, vec![Action::cluster(command)])
+            self.to(self.stage, vec![Action::cluster(DrainWithConsent(command))])
         })
     }
 

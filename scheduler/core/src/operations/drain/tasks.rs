@@ -1,6 +1,6 @@
 //! Lists the tasks that a draining agent waits for.
 
-use statemachine::AgentId;
+use statemachine::{AgentId, FrameworkId};
 
 use crate::drain::{Departure, Treatment, departures};
 use crate::host::View;
@@ -27,7 +27,14 @@ pub fn draining_waits(state: &State, view: View<'_>, agent: AgentId) -> Vec<Wait
     let (ended, active): (Vec<_>, Vec<_>) = foreign
         .filter_map(|key| view.cluster.tasks.get(key))
         .partition(|task| task.state.is_terminal());
-    waits.extend((!active.is_empty()).then_some(Wait::Tasks(active.len())));
+    let asked: Vec<_> =
+        view.cluster.consents_on(agent.id).map(|(framework, _)| framework).collect();
+    waits.extend(asked.iter().filter_map(|id| consent_wait(view.cluster, agent.id, *id)));
+    let stopping = active
+        .iter()
+        .filter(|task| task.kill.is_some() || !asked.contains(&task.key.framework))
+        .count();
+    waits.extend((stopping > 0).then_some(Wait::Tasks(stopping)));
     waits.extend(ended.into_iter().filter_map(|task| {
         let framework = view.cluster.frameworks.get(&task.key.framework)?.wire_id.clone();
         Some(Wait::Acknowledgement { framework, task: task.key.task.clone() })
@@ -36,6 +43,24 @@ pub fn draining_waits(state: &State, view: View<'_>, agent: AgentId) -> Vec<Wait
     waits.extend((!agent.connection.is_connected()).then_some(Wait::Agent(host)));
     waits.extend(waits.is_empty().then_some(Wait::Remnants));
     waits
+}
+
+/// Returns the wait of an agent's drain for a framework, unless all its tasks there are being killed.
+pub fn consent_wait(
+    cluster: &statemachine::State,
+    agent: AgentId,
+    framework: FrameworkId,
+) -> Option<Wait> {
+    let consent = cluster.maintenance.consents.get(&(agent, framework))?;
+    let spared = cluster.active_tasks_on(agent, framework).find(|task| task.kill.is_none())?;
+    let framework = cluster.frameworks.get(&framework)?;
+    Some(Wait::Consent {
+        framework: framework.wire_id.clone(),
+        namespace: framework.tenant()?.namespace.clone(),
+        host: cluster.agents.get(&agent)?.description.hostname.clone(),
+        task: spared.key.task.clone(),
+        is_refused: consent.refused_at.is_some(),
+    })
 }
 
 /// Lists the members on an agent that are due to stop, and wait for their sets.

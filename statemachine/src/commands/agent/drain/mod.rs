@@ -4,6 +4,9 @@
 //! The drain is stored on the agent, not on each task, so any leader resends the kills when the agent
 //! re-registers.
 
+pub(crate) mod consent;
+#[cfg(test)]
+mod consent_tests;
 #[cfg(test)]
 mod tests;
 
@@ -11,6 +14,7 @@ use std::sync::Arc;
 
 use super::gone::mark_agent_gone;
 use crate::commands::draft::{Decide, Draft, Reply};
+use crate::events::agent::consent::{DrainConsentResolved, Resolution};
 use crate::events::agent::drain::{AgentDrained, AgentDraining};
 use crate::model::agent::Agent;
 use crate::model::agent::lifecycle::Drain;
@@ -53,23 +57,29 @@ impl DrainAgent {
         }
         Ok(agent)
     }
+
+    /// Starts the drain, unless the same one is in progress.
+    fn start(&self, draft: &mut Draft<'_>) {
+        let Self { agent: id, max_grace_ns, mark_gone } = *self;
+        let drain = draft.state().agents.get(&id).and_then(|agent| agent.drain.as_ref());
+        let is_same = |drain: &Drain| {
+            drain.runs() && (drain.max_grace_ns, drain.mark_gone) == (max_grace_ns, mark_gone)
+        };
+        if !drain.is_some_and(is_same) {
+            draft.record(AgentDraining { id, max_grace_ns, mark_gone });
+        }
+    }
 }
 
 impl Decide for DrainAgent {
     fn decide(&self, draft: &mut Draft<'_>) -> Result<Reply, Rejection> {
-        let agent = self.check(draft.state())?;
-        let runs = agent.drain.as_ref().filter(|drain| drain.runs());
-        let same = |drain: &Drain| {
-            (drain.max_grace_ns, drain.mark_gone) == (self.max_grace_ns, self.mark_gone)
-        };
-        if runs.is_some_and(same) {
-            return Ok(Reply::Done);
+        let agent = self.check(draft.state())?.id;
+        self.start(draft);
+        let asked: Vec<_> = draft.state().consents_on(agent).map(|(id, _)| id).collect();
+        for framework in asked {
+            let resolution = Resolution::Overridden;
+            draft.record(DrainConsentResolved { agent, framework, resolution });
         }
-        draft.record(AgentDraining {
-            id: self.agent,
-            max_grace_ns: self.max_grace_ns,
-            mark_gone: self.mark_gone,
-        });
         Ok(Reply::Done)
     }
 }

@@ -251,7 +251,7 @@ fn offers_that_conflict_with_a_new_quota_are_rescinded() {
     limit(&mut world, "a", "cpus:3");
     assert_eq!((cpus(&world, a), cpus(&world, b)), (0.0, 4.0), "above its limit");
     world.allocate();
-    assert_eq!((cpus(&world, a), cpus(&world, b)), (3.0, 5.0));
+    assert_eq!((cpus(&world, a), cpus(&world, b)), (3.0, 4.0), "the last CPU has no memory");
     for guaranteed in 1..=8 {
         guarantee(&mut world, "c", &format!("cpus:{guaranteed}"));
         let free = 8.0 - cpus(&world, a) - cpus(&world, b);

@@ -26,7 +26,7 @@ fn resources_outside_the_quota_are_offered_with_limited_ones() {
     // One of the 3 allowed CPUs is reserved for the role.
     let expected = plus(&resources("cpus:2;mem:4096;ports:[1-9];cpus(due):1"), &oversubscribed);
     assert_eq!(offered(&world, due), expected);
-    assert_eq!(offered(&world, greedy), resources("cpus:2"), "the CPUs beyond the limit");
+    assert!(offered(&world, greedy).is_empty(), "the CPUs beyond the limit have no memory");
 }
 
 #[test]
