@@ -1,4 +1,4 @@
-//! Per-principal rate limits for scheduler calls.
+//! Rate limits for scheduler calls, per principal and per namespace.
 //!
 //! Calls are admitted at even intervals. An early call is queued. If the queue is full, the call is
 //! rejected with a retry delay, and the scheduler stays subscribed.
@@ -11,6 +11,22 @@ use crate::config::{Rate, RateLimits};
 
 /// Maximum number of queued calls per principal.
 const QUEUED_MAX: u64 = 16_384;
+
+/// The rate of a namespace's calls, unless `--rate-limits` names its principal.
+const NAMESPACE_CALLS: Rate = Rate { interval: Duration::from_millis(1), capacity: Some(5000) };
+/// The rate of those of its calls that are [expensive](Cost::is_expensive).
+const NAMESPACE_EXPENSIVE_CALLS: Rate =
+    Rate { interval: Duration::from_millis(20), capacity: Some(250) };
+/// The bytes of a namespace's call that count as a further call.
+const SLOT_BYTES: usize = 2048;
+
+/// What a call costs a namespace.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Cost {
+    pub(crate) bytes: usize,
+    /// Whether it makes the leader examine all agents, or all tasks of the framework.
+    pub(crate) is_expensive: bool,
+}
 
 /// Spaces the calls of one rate limit. Times are relative to an arbitrary start.
 #[derive(Debug)]
@@ -32,6 +48,11 @@ impl Limiter {
     /// # Errors
     /// The queue is full. The error is the time until it has capacity again.
     fn take(&mut self, now: Duration) -> Result<Duration, Duration> {
+        self.take_slots(now, 1)
+    }
+
+    /// Like [`Self::take`], for a call that delays the next by several intervals.
+    fn take_slots(&mut self, now: Duration, slots: u64) -> Result<Duration, Duration> {
         let now = nanoseconds(now);
         let wait = self.next.saturating_sub(now);
         // The first early call waits less than one interval, the second less than two.
@@ -40,7 +61,7 @@ impl Limiter {
             let queue_time = self.capacity.saturating_mul(self.interval);
             return Err(Duration::from_nanos(wait.saturating_sub(queue_time)));
         }
-        self.next = now.saturating_add(wait).saturating_add(self.interval);
+        self.next = now.saturating_add(wait).saturating_add(self.interval.saturating_mul(slots));
         Ok(Duration::from_nanos(wait))
     }
 }
@@ -55,10 +76,12 @@ pub(crate) struct Admission {
     started: Instant,
     named: BTreeMap<String, Option<Mutex<Limiter>>>,
     others: Option<Mutex<Limiter>>,
+    /// The limiters of all calls and of the expensive ones, by the principal of a namespace.
+    namespaces: Mutex<BTreeMap<String, [Limiter; 2]>>,
 }
 
 impl Admission {
-    /// Creates the limiters for `--rate-limits`. Without limits, every call is admitted immediately.
+    /// Creates the limiters for `--rate-limits`. Without limits, only the calls of namespaces are delayed.
     pub(crate) fn new(limits: Option<&RateLimits>) -> Self {
         let limiter = |rate: &Rate| Mutex::new(Limiter::new(*rate));
         let named = limits.iter().flat_map(|limits| &limits.named);
@@ -66,20 +89,42 @@ impl Admission {
             started: Instant::now(),
             named: named.map(|(name, rate)| (name.clone(), rate.as_ref().map(limiter))).collect(),
             others: limits.and_then(|limits| limits.others.as_ref()).map(limiter),
+            namespaces: Mutex::default(),
         }
     }
 
-    /// Waits for the call's slot, and returns whether the call was delayed.
+    /// Waits for the call's slot, and returns whether the call was delayed. Only the calls of a namespace have a `cost`.
     ///
     /// # Errors
     /// The queue is full. The error is the time until it has capacity again.
-    pub(crate) async fn admit(&self, principal: Option<&str>) -> Result<bool, Duration> {
-        let wait = self.take(principal, self.started.elapsed())?;
+    pub(crate) async fn admit(
+        &self,
+        principal: Option<&str>,
+        cost: Option<Cost>,
+    ) -> Result<bool, Duration> {
+        let now = self.started.elapsed();
+        let wait = match principal.zip(cost).filter(|(name, _)| !self.named.contains_key(*name)) {
+            Some((principal, cost)) => self.take_in_namespace(principal, cost, now),
+            None => self.take(principal, now),
+        }?;
         if wait.is_zero() {
             return Ok(false);
         }
         tokio::time::sleep(wait).await;
         Ok(true)
+    }
+
+    fn take_in_namespace(
+        &self,
+        principal: &str,
+        cost: Cost,
+        now: Duration,
+    ) -> Result<Duration, Duration> {
+        let mut namespaces = self.namespaces.lock().unwrap_or_else(PoisonError::into_inner);
+        let limiters = || [NAMESPACE_CALLS, NAMESPACE_EXPENSIVE_CALLS].map(Limiter::new);
+        let [all, expensive] = namespaces.entry(principal.to_owned()).or_insert_with(limiters);
+        let wait = if cost.is_expensive { expensive.take(now)? } else { Duration::ZERO };
+        Ok(all.take_slots(now, 1 + (cost.bytes / SLOT_BYTES) as u64)?.max(wait))
     }
 
     fn take(&self, principal: Option<&str>, now: Duration) -> Result<Duration, Duration> {
@@ -140,6 +185,21 @@ mod tests {
             let mut limiter = limiter(capacity);
             let admitted = (0..2 * QUEUED_MAX).filter(|_| limiter.take(MS(0)).is_ok()).count();
             assert_eq!(admitted as u64, QUEUED_MAX + 1, "{capacity:?}");
+        }
+    }
+
+    #[test]
+    fn a_flood_delays_only_its_own_namespace() {
+        let small = Cost { bytes: 200, is_expensive: false };
+        let (large, expensive) =
+            (Cost { bytes: 99 * SLOT_BYTES, ..small }, Cost { is_expensive: true, ..small });
+        for (cost, expected) in [(small, 5001), (large, 51), (expensive, 251)] {
+            let admission = Admission::new(None);
+            let take = |principal| admission.take_in_namespace(principal, cost, MS(0));
+            let waits: Vec<_> = (0..10_000).filter_map(|_| take("namespace:shop").ok()).collect();
+            assert_eq!((waits.len(), waits.last()), (expected, Some(&MS(5000))), "{cost:?}");
+            assert_eq!(take("namespace:blog"), Ok(MS(0)));
+            assert_eq!(admission.take(Some("spark"), MS(0)), Ok(MS(0)));
         }
     }
 

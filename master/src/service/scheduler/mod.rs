@@ -10,6 +10,7 @@ mod metrics;
 mod submit;
 pub(crate) mod subscribe;
 mod tenant;
+mod throttle;
 
 use std::time::Duration;
 
@@ -52,7 +53,7 @@ pub(crate) enum CallError {
     #[error("{} is not supported by this version", .0.as_str_name())]
     Unsupported(Type),
     #[error(
-        "Calls of frameworks {owner} exceed --rate-limits and the queue is full; retry in {retry_after:?}"
+        "Calls of frameworks {owner} exceed their rate limit and the queue is full; retry in {retry_after:?}"
     )]
     RateLimited { owner: String, retry_after: Duration },
     #[error(transparent)]

@@ -10,6 +10,7 @@ use tokio::sync::oneshot;
 
 use super::command::{accept, command};
 use super::subscribe::{read_update, record_pid};
+use super::throttle::throttle;
 use super::{CallError, Client, ValidCall, acknowledge, metrics, tenant};
 use crate::auth::Permissions;
 use crate::leader::ReplyTo;
@@ -70,7 +71,8 @@ async fn enqueue(
         framework.map(|framework| (committed, framework))
     };
     let (mut committed, mut framework) = identify(&call)?;
-    if throttle(master, &framework).await? {
+    let principal = framework.description.principal.as_deref();
+    if throttle(master, principal, framework.tenant().is_some(), &call).await? {
         // The framework may have been removed or may have failed over during the wait.
         (committed, framework) = identify(&call)?;
     }
@@ -134,15 +136,6 @@ fn to_command(
         return Ok(Some(accept.into()));
     }
     command(state, (framework.id, &permissions), r#type, *call)
-}
-
-/// Waits for a rate-limit slot of the framework's principal, and returns whether it had to wait.
-async fn throttle(master: &Master, framework: &Framework) -> Result<bool, CallError> {
-    let principal = framework.description.principal.as_deref();
-    master.admission.admit(principal).await.map_err(|retry_after| {
-        let owner = principal.map_or("without a principal".into(), |name| format!("of '{name}'"));
-        CallError::RateLimited { owner, retry_after }
-    })
 }
 
 /// Finds the calling framework, and checks that the call belongs to its current subscription.

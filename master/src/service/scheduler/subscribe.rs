@@ -5,6 +5,7 @@ use protocol::v1::scheduler::call::{Subscribe, UpdateFramework};
 use statemachine::framework::{self, Description};
 use statemachine::{FrameworkId, Rejection, Session};
 
+use super::throttle::throttle;
 use super::{CallError, Client, ValidCall, events};
 use crate::leader::{Caller, ReplyTo};
 use crate::quorum::leadership::LeaderStatus;
@@ -26,6 +27,11 @@ pub(crate) async fn subscribe(
     encoding: Encoding,
     call: ValidCall,
 ) -> Result<Opened<Bytes>, CallError> {
+    if call.tenant.is_some() {
+        let principal =
+            call.call.subscribe.as_ref().and_then(|it| it.framework_info.principal.as_deref());
+        throttle(master, principal, true, &call).await?;
+    }
     let subscribe = call.call.subscribe.ok_or(CallError::Unsupported(call.r#type))?;
     let opened = master.streams.open_scheduler(client.term, stream_id, encoding);
     let session = opened.session;
