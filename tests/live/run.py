@@ -69,6 +69,7 @@ from scenarios import (
     failover,
     faults,
     flood,
+    framework_stops,
     fuzz,
     groups,
     guides,
@@ -399,6 +400,7 @@ ON_REQUEST |= {"volume-failover": volume_failover.run, "volume-failover-partitio
 ON_REQUEST |= {"lost-failover": lost_failover.run, "volume-failover-spared": volume_failover_spared.run}
 ON_REQUEST |= {"upgrade-masters-first": upgrade_proof.run_masters_first, "upgrade-agents-first": upgrade_proof.run_agents_first}
 ON_REQUEST |= {"patroni": patroni.run, "members": members.run, "member-stops": member_stops.run, "soak": soak.run}
+ON_REQUEST |= {"framework-stops": framework_stops.run}
 ON_REQUEST |= {"kafka": kafka.run, "opensearch": opensearch.run}
 ON_REQUEST |= {"cassandra": cassandra.run, "cassandra-scaling": cassandra.run_scaling}
 ON_REQUEST |= {"uninterrupted": uninterrupted.run, "placement": placement.run, "moves": moves.run, "grpc": ingress_grpc.run}

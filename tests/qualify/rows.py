@@ -92,7 +92,7 @@ def rows(seed: int) -> list[Row]:
         live("scaling", "autoscaling", "what-if"),
         live("placement", "placement"),
         live("moves", "moves", "retirement", "team-scheduler"),
-        live("members", "members", "member-stops"),
+        live("members", "members", "member-stops", "framework-stops"),
         live("stores", "kafka", "cassandra", "cassandra-scaling", "opensearch"),
         live("protection", "protection-long", "eviction-long", "idle-containers", "colocation-latency", "colocation-experiment"),
         live("job-systems", "hadoop", "spark-standalone", "storm"),

@@ -133,7 +133,7 @@ codes! {
     REQUESTS = "requests", "service", Viewers, History, Critical, IfLasting;
     REQUESTS_FAILING = "requests-failing", "service", Viewers, Collected, Critical, Outage("Requests to service {} are failing");
     SCALING_LIMITED = "scaling-limited", "service", Viewers, State, Warning, Outage("Service {} cannot scale");
-    STOP_BLOCKED = "stop-blocked", "service", Viewers, State, Warning, Risk("A planned stop of service {} is blocked");
+    STOP_BLOCKED = "stop-blocked", "service", Viewers, State, Warning, Risk("A planned stop of {} is blocked");
     MEMBERS_COLOCATED = "members-colocated", "service", Viewers, State, Warning, Risk("The member set of {} depends on one host");
     FAILED_OVER = "failed-over", "service", Viewers, State, Warning, OfEvent;
     FAILOVER_BLOCKED = "failover-blocked", "service", Viewers, State, Warning, Risk("Service {} cannot fail over");

@@ -1,13 +1,15 @@
-//! Finds the frameworks of namespaces whose scheduler stays disconnected, or whose tasks keep failing.
+//! Finds the frameworks of namespaces whose scheduler stays disconnected, whose tasks keep failing, or that block a drain.
 
 use platform_state::conditions::Code;
 use protocol::v1::FrameworkInfo;
 use scheduler_core::View;
+use scheduler_core::operations::consent_wait;
 use statemachine::framework::Framework;
 use statemachine::{Connection, TaskState, Time};
 use task_usage::names::framework_workload;
 
 use super::findings::Findings;
+use super::turns::WAIT_MS;
 
 /// How long a scheduler may take to restart.
 const RESTART_MS: u64 = 60_000;
@@ -41,6 +43,16 @@ pub(super) fn check(view: View<'_>, findings: &mut Findings) {
         {
             found.push((Code::FRAMEWORK_FAILING, format!("its tasks keep failing: {message}")));
         }
+        let consents = view.cluster.maintenance.consents.iter();
+        for ((agent, _), consent) in consents.filter(|(key, _)| key.1 == framework.id) {
+            if consent
+                .refused_at
+                .is_some_and(|at| findings.has_passed(at.after_ms(WAIT_MS), view.now))
+                && let Some(wait) = consent_wait(view.cluster, *agent, framework.id)
+            {
+                found.push((Code { kind: "framework", ..Code::STOP_BLOCKED }, wait.to_string()));
+            }
+        }
         for (code, cause) in found {
             let name = name();
             findings.add(code.of(&name, &cause).owned_by(&name));
@@ -63,7 +75,9 @@ mod tests {
     use scheduler_core::Host;
     use scheduler_core::testing::Harness;
     use statemachine::FrameworkId;
+    use statemachine::agent::{DrainAgent, DrainWithConsent};
     use statemachine::framework::{Disconnect, Tenant};
+    use statemachine::maintenance::AnswerInverseOffers;
 
     use super::*;
     use crate::conditions::Survey;
@@ -100,6 +114,22 @@ mod tests {
         assert_eq!(current(&harness), [""; 0]);
         harness.host.world.pass_ms(RESTART_MS);
         assert_eq!(current(&harness), ["framework-disconnected /shop/framework:dask in shop"]);
+    }
+
+    #[test]
+    fn a_lasting_refusal_of_a_drain_is_a_problem_of_the_framework() {
+        let mut harness = Harness::new(&[]);
+        let framework = subscribe(&mut harness, "shop", true);
+        let world = &mut harness.host.world;
+        let agent = world.agent("cpus:4;mem:4096");
+        world.run(framework, "cpus:1;mem:64");
+        world.must(DrainWithConsent(DrainAgent { agent, max_grace_ns: None, mark_gone: false }));
+        let offers = world.state.inverse_offers(framework).iter().map(|it| it.id).collect();
+        world.must(AnswerInverseOffers { framework, offers, accepts: false, refuse_seconds: None });
+        world.pass_ms(WAIT_MS - 1);
+        assert_eq!(current(&harness), [""; 0]);
+        harness.host.world.pass_ms(1);
+        assert_eq!(current(&harness), ["stop-blocked /shop/framework:dask in shop"]);
     }
 
     #[test]

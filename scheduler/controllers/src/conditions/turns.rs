@@ -10,7 +10,7 @@ use scheduler_core::{State, View};
 use super::findings::Findings;
 
 /// How long a member may take to start and catch up before the wait for it is a problem.
-const WAIT_MS: u64 = 120_000;
+pub(super) const WAIT_MS: u64 = 120_000;
 
 pub(super) fn check(state: &State, view: View<'_>, findings: &mut Findings) {
     let has_transfers = state.platform.backups.active().next().is_some();

@@ -1,11 +1,15 @@
-//! Adds the services that lack instances or wait for their member set now, and the jobs that cannot start. Waiting causes no event.
+//! Adds the services that lack instances or wait for their member set now, the jobs that cannot start, and the frameworks that a
+//! drain waits for. Waiting causes no event.
 
 use std::sync::Arc;
 
+use history::resolve::framework_workload;
 use platform_state::conditions::Code;
 use query::incidents::{Incident, LIMIT_DEFAULT, Report, current_waits};
 use scheduler_api::Context;
+use scheduler_api::permissions::may_view_tenant;
 use scheduler_core::jobs::job_wait;
+use scheduler_core::operations::consent_wait;
 use scheduler_core::services::status;
 
 use crate::auth::Permissions;
@@ -33,6 +37,24 @@ fn add_jobs(context: Context<'_>, report: &mut Report) {
         report.warnings.push("more jobs wait; give a name".into());
     }
     report.incidents.extend(found.into_iter().take(LIMIT_DEFAULT));
+}
+
+fn add_consents(context: Context<'_>, report: &mut Report) {
+    let cluster = context.view.cluster;
+    let incidents = cluster.maintenance.consents.keys().filter_map(|(agent, id)| {
+        let framework = cluster.frameworks.get(id)?;
+        let name = framework_workload(framework)?;
+        let is_shown =
+            report.covers(&name) && may_view_tenant(context.permissions, framework.tenant()?);
+        let wait = consent_wait(cluster, *agent, *id).filter(|_| is_shown)?;
+        Some(Incident {
+            object: "framework".into(),
+            cause: Some(wait.to_string()),
+            ..Incident::of(wait.code(), &name, "delays a drain now", context.view.now.0)
+        })
+    });
+    let found: Vec<_> = incidents.take(LIMIT_DEFAULT).collect();
+    report.incidents.extend(found);
 }
 
 /// Returns `None` if the master is shutting down.
@@ -64,6 +86,7 @@ pub(super) async fn add(
             (omitted > 0).then(|| format!("{omitted} more services lack instances or wait")),
         );
         add_jobs(context, &mut report);
+        add_consents(context, &mut report);
         report
     };
     builtin::read(master, render).await
