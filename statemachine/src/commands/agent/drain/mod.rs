@@ -6,8 +6,6 @@
 
 pub(crate) mod consent;
 #[cfg(test)]
-mod consent_tests;
-#[cfg(test)]
 mod tests;
 
 use std::sync::Arc;

@@ -1,5 +1,8 @@
 //! A drain that asks the frameworks of namespaces, through inverse offers, before it kills their tasks.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeSet;
 
 use super::DrainAgent;

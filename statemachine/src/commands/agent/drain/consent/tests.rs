@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 
-use super::DrainAgent;
-use super::consent::DrainWithConsent;
+use super::{DrainAgent, DrainWithConsent};
 use crate::agent::{MarkGone, Reactivate, Resolution, TaskReport};
 use crate::framework::{Disconnect, Teardown};
 use crate::maintenance::{AnswerInverseOffers, CONSENT_TIMEOUT_MS};
