@@ -45,7 +45,7 @@ pub(super) struct Site {
 impl Site {
     pub(super) fn new(rng: Rng) -> Self {
         let mut harness = Harness::new(&[AGENT; 3]);
-        harness.checks_snapshots = false;
+        (harness.checks_snapshots, harness.keeps_effects) = (false, true);
         let quotas = NAMESPACES.map(|(role, cpus)| {
             let limits = [(Name::Cpus, Scalar(cpus * 1000))].into();
             (role.into(), Quota { limits, ..Quota::default() })

@@ -20,6 +20,8 @@ from tenants.site import AGENT_PORT, MASTER_PORT, Caller, Site, Stream, site_of,
 
 # Every value of the namespace contains this word, and no request does.
 PRIVATE = "hushhush"
+# The values of its framework, which an identity may read.
+FRAMEWORK = f"{PRIVATE}-framework"
 IDENTITY = "service:zebra/scheduler"
 PROTOS = Path(__file__).parents[3] / "protocol/proto/mesolith"
 DENIED = (401, 403, 404)
@@ -72,11 +74,12 @@ def populate(site: Site) -> dict[str, str]:
 
 def run_framework(caller: Caller) -> None:
     """Leaves a framework with one running task and without offers."""
-    framework = Framework(caller, PRIVATE)
+    framework = Framework(caller, FRAMEWORK)
     framework.offer()
     framework.send("SUPPRESS")
-    framework.launch(task_info(PRIVATE, f"echo {PRIVATE}; exec sleep 1000", labels={"labels": [{"key": PRIVATE, "value": PRIVATE}]}))
-    framework.reach(PRIVATE, "TASK_RUNNING")
+    labels = {"labels": [{"key": FRAMEWORK, "value": FRAMEWORK}]}
+    framework.launch(task_info(FRAMEWORK, f"echo {FRAMEWORK}; exec sleep 1000", labels=labels))
+    framework.reach(FRAMEWORK, "TASK_RUNNING")
     if framework.offers:
         framework.accept()
 
@@ -212,7 +215,7 @@ def try_identity(identity: Caller, row: list[str], values: dict[str, str], port:
     is_read = access in ("member", "user") and (method == "GET" or path == "/api/v1")
     is_unknown = status == 400 and "scheduler/" in path and "does not exist" in text
     is_right = status < 500 if access == "public" else status in DENIED or is_unknown or (is_read and status < 300)
-    if not is_right or any(it in text and it not in path + body for it in (PRIVATE, "zebra_web", "blog")):
+    if not is_right or any(it in text.replace(FRAMEWORK, "") and it not in path + body for it in (PRIVATE, "zebra_web", "blog")):
         yield f"{method} {path} as {identity.name}: {status}: {text[:300]}"
 
 

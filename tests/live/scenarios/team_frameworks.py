@@ -69,6 +69,7 @@ def containers(site: Site, zebra: Framework, blog: Framework, services: dict[str
     zebra.reach("client", "TASK_FINISHED")
     blog.reach("stranger", "TASK_FINISHED")
     assert "container.image: it runs on the host filesystem; give it an image" in zebra.reach("bare", "TASK_ERROR")["message"]
+    assert "give it an image" in site.vic.run("why", "zebra/batch").stdout
     assert "push it there" in blog.reach("spy", "TASK_ERROR")["message"]
     site.ann.run("service", "exec", "zebra/web", "wget", "-O-", f"http://{server}/")
 
@@ -104,13 +105,17 @@ def with_volume(name: str, command: str, volume: Message) -> Message:
     return info
 
 
+def await_volume(zebra: Framework) -> None:
+    wait("the volume's offer", lambda: '"rows"' in json.dumps(zebra.offers))
+
+
 def volume(site: Site, zebra: Framework) -> Message:
     disk = scalar("disk", 8, role="zebra", reservation={})
     created = disk | {"disk": {"persistence": {"id": "rows"}, "volume": {"container_path": "data", "mode": "RW"}}}
     before = {"type": "RESERVE", "reserve": {"resources": [disk]}}, {"type": "CREATE", "create": {"volumes": [created]}}
     zebra.launch(with_volume("writer", "echo one >/data/rows", created), before=before)
     zebra.reach("writer", "TASK_FINISHED")
-    wait("the volume's offer", lambda: '"rows"' in json.dumps(zebra.offers))
+    await_volume(zebra)
     offered = [it for offer in zebra.offers for it in offer["resources"]]
     # The service `zebra/web` has reserved the others in the same role, and the quota is 2 CPUs.
     assert [it["disk"]["persistence"]["id"] for it in offered if "reservation" in it] == ["rows"], offered
@@ -171,13 +176,14 @@ def run_long(mesolith: str, rng: random.Random) -> None:
         created = volume(site, zebra)
         site.admin.run("backup", "enable", site.directory / "repository")
         site.ann.run("backup", "now", "zebra")
+        await_volume(zebra)
         zebra.launch(with_volume("eraser", "rm /data/rows", created))
         zebra.reach("eraser", "TASK_FINISHED")
         name = f"zebra:rows@{site.host.name}"
         for caller in (site.bob, site.vic):
             caller.run("backup", "restore-volume", name, status=1)
         site.ann.run("backup", "restore-volume", name)
-        wait("the volume's offer", lambda: '"rows"' in json.dumps(zebra.offers))
+        await_volume(zebra)
         zebra.launch(with_volume("reader", "grep one /data/rows", created))
         zebra.reach("reader", "TASK_FINISHED")
         executor(site, zebra)

@@ -74,10 +74,11 @@ pub(super) fn admit(master: &Master, realm: Realm, parts: &Parts) -> Result<(), 
     Err(ApiError::Forbidden(format!("Not authorized as '{principal}': {cause}")))
 }
 
-/// Returns whether a request is a member's read, or a call of the operator API, which authorizes each type.
+/// Returns whether a request is a member's read, or a call of the operator API or about a task, which authorize each type.
 fn is_open_read(parts: &Parts) -> bool {
     let path = route::decode(parts.uri.path());
-    (parts.method.is_safe() || Route::find(parts.uri.path()) == Some(Route::Operator))
+    (parts.method.is_safe()
+        || matches!(Route::find(parts.uri.path()), Some(Route::Operator | Route::Tasks)))
         && routes::members::is_open(parts.method.as_str(), &path)
 }
 

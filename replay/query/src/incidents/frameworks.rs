@@ -11,7 +11,7 @@ use history::resolve::{framework_name, framework_workload};
 use platform_state::conditions::Code;
 use scheduler_core::model::EndCause;
 use statemachine::allocator::Question;
-use statemachine::framework::Framework;
+use statemachine::framework::{Fate, Framework};
 use statemachine::quota::Amounts;
 use statemachine::{Event, TaskState};
 
@@ -50,7 +50,7 @@ pub(super) fn add(
     let selected: Vec<&Arc<Framework>> = all.filter(|it| is_named(it) || is_covered(it)).collect();
     let mut drafts = Vec::new();
     for framework in selected.into_iter().filter(|own| Some(own.id) != newest.scheduler.framework) {
-        drafts.extend(failed_tasks(framework));
+        drafts.extend(failed_tasks(framework).chain(refused_tasks(framework)));
         if is_named(framework) {
             add_sessions(search, framework, report, &mut drafts)?;
             drafts.extend(starvation(search, framework, report.until));
@@ -91,6 +91,17 @@ fn failed_tasks(framework: &Framework) -> impl Iterator<Item = Draft> {
         let mut draft = Draft::new(incident(framework, status.at.0), Category::Failure, 0);
         draft.read_end(&task.key.task, cause, status.message.as_deref().unwrap_or("failed"));
         Some(Draft { agent: Some(task.agent), ..draft })
+    })
+}
+
+fn refused_tasks(framework: &Framework) -> impl Iterator<Item = Draft> {
+    framework.outcomes.iter().filter_map(move |outcome| {
+        let Fate::TaskRefused(refused) = &outcome.what else { return None };
+        let status = Some(&refused.status).filter(|status| status.state == TaskState::Error)?;
+        let mut draft = Draft::new(incident(framework, status.at.0), Category::Failure, 0);
+        let message = status.message.as_deref().unwrap_or("invalid");
+        draft.read_end(&refused.task, EndCause::Other, message);
+        Some(draft)
     })
 }
 

@@ -15,12 +15,19 @@ const SYSTEM_PATHS: [&str; 9] = [
     "/etc/ssl",
 ];
 
+/// Where udisks mounts disks.
+const MEDIA_PATHS: [&str; 2] = ["/run/media", "/var/run/media"];
+
 /// The label of a job of `compose run`. Its value is the last segment of the id of the service that the job is a copy of.
 pub const COPY_OF_LABEL: &str = "mesolith.copy-of";
 
 /// Returns whether every agent has a path, and no service keeps data in it.
 pub fn is_system_path(path: &str) -> bool {
-    let mut rests = SYSTEM_PATHS.iter().filter_map(|it| path.strip_prefix(it));
+    is_below(&SYSTEM_PATHS, path) && !is_below(&MEDIA_PATHS, path)
+}
+
+fn is_below(directories: &[&str], path: &str) -> bool {
+    let mut rests = directories.iter().filter_map(|it| path.strip_prefix(it));
     rests.any(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
@@ -64,9 +71,18 @@ impl Template {
     pub fn has_unanchored_host_paths(&self) -> bool {
         let mounts = self.containers.iter().flat_map(|container| &container.mounts);
         mounts.filter(|mount| !mount.read_only).any(|mount| {
-            matches!(&mount.source, MountSource::Host(path) if path.starts_with('/') && !is_system_path(path))
+            matches!(&mount.source, MountSource::Host(path) if path.starts_with('/') && !is_below(&SYSTEM_PATHS, path))
         })
             && self.volumes.is_empty()
             && !self.has_group_volumes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_disk_below_run_can_have_data() {
+        let paths = ["/run/docker.sock", "/run/media/ann/disk", "/run/mediator", "/srv"];
+        assert_eq!(paths.map(super::is_system_path), [true, false, true, false]);
     }
 }

@@ -33,6 +33,8 @@ pub struct Harness {
     pub scheduler: Scheduler,
     /// Whether each entry also checks a snapshot, which is slow for a large state.
     pub checks_snapshots: bool,
+    /// Whether the effects of an entry stay in the world until a test takes them.
+    pub keeps_effects: bool,
     replica: Box<State>,
 }
 
@@ -67,6 +69,7 @@ impl Harness {
             host,
             scheduler: Scheduler::default(),
             checks_snapshots: true,
+            keeps_effects: false,
             replica: Box::default(),
         };
         for resources in agents {
@@ -148,7 +151,9 @@ impl Harness {
                 "a snapshot differs"
             );
         }
-        self.host.world.effects.clear();
+        if !self.keeps_effects {
+            self.host.world.effects.clear();
+        }
         result
     }
 
