@@ -73,9 +73,11 @@ class Framework:
         return found
 
     def accept(self, *operations: Message) -> None:
-        """Applies operations to all offers, which are of one agent."""
-        self.offer()
-        offers, self.offers = self.offers, []
+        """Applies operations to all offers of the oldest offer's agent."""
+        agent = self.offer()["agent_id"]
+        offers = [it for it in self.offers if it["agent_id"] == agent]
+        for offer in offers:
+            self.offers.remove(offer)
         accept = {"offer_ids": [it["id"] for it in offers], "operations": operations, "filters": {"refuse_seconds": 0}}
         assert self.send("ACCEPT", accept)[0] == 202
 
