@@ -25,13 +25,13 @@ def check_execute(hosts: Hosts, members: list[dict[str, str]]) -> None:
     assert refused.returncode == 125 and "give it an image" in refused.stderr, refused
 
 
-def check_driver(hosts: Hosts, name: str, masters: str, environment: dict[str, str]) -> None:
+def check_driver(hosts: Hosts, jvm: tuple[str, ...], name: str, masters: str, environment: dict[str, str]) -> None:
     variables = environment | {"MESOS_NATIVE_JAVA_LIBRARY": library(hosts.mesolith)}
-    assert subprocess.check_output([*java(NEW_JAR), "MemberTest", masters, name], env=variables, text=True, timeout=300) == "finished\n"
+    assert subprocess.check_output([*jvm, "MemberTest", masters, name], env=variables, text=True, timeout=300) == "finished\n"
 
 
-def check_identity(hosts: Hosts, member: dict[str, str]) -> None:
-    binary, (_, *options) = Path(hosts.mesolith).resolve(), java(NEW_JAR)
+def check_identity(hosts: Hosts, jvm: tuple[str, ...], member: dict[str, str]) -> None:
+    binary, (_, *options) = Path(hosts.mesolith).resolve(), jvm
     program = Path(shutil.which("java") or "java").resolve()
     mounts = {Path("/usr"): Path("/usr"), binary.parent: Path("/cli"), CACHE.resolve(): CACHE}
     for directory in mounts:
@@ -45,6 +45,8 @@ def check_identity(hosts: Hosts, member: dict[str, str]) -> None:
 
 def run(mesolith: str, rng: random.Random) -> None:
     require(nft="nftables", busybox="busybox-static")
+    # The hosts' network has no route to the registry of the jars.
+    jvm = java(NEW_JAR)
     with Hosts(mesolith, 1) as hosts:
         save_all(hosts.registry)
         member = start_team(hosts)
@@ -53,6 +55,6 @@ def run(mesolith: str, rng: random.Random) -> None:
         (token := hosts.directory / "token").write_text(member["MESOLITH_TOKEN"])
         hosts.cli("login", masters, "--ssl-ca-file", ca, "--token-file", token, env=context)
         check_execute(hosts, [member, context])
-        check_driver(hosts, "context", masters, context)
-        check_driver(hosts, "token", masters, member | {"MESOLITH_CA": ca.read_text()})
-        check_identity(hosts, member)
+        check_driver(hosts, jvm, "context", masters, context)
+        check_driver(hosts, jvm, "token", masters, member | {"MESOLITH_CA": ca.read_text()})
+        check_identity(hosts, jvm, member)
