@@ -88,7 +88,7 @@ fn reply(
             events::subscribed(master, session, framework, &wire_id);
         }
         // Two copies have subscribed at the same time. An ERROR would abort this one, whose retry gets the cause.
-        (ReplyTo::Scheduler(session), Err(Rejection::FrameworkInUse(_))) => {
+        (ReplyTo::Scheduler(session), Err(Rejection::FrameworkInUse { .. })) => {
             master.streams.end(session);
         }
         (ReplyTo::Scheduler(session), outcome) => {

@@ -82,7 +82,9 @@ class Framework:
         # The events of each subscription. `None` wakes `run`.
         self._events: queue.SimpleQueue[Received | None] = queue.SimpleQueue()
         self._warnings: set[str] = set()
-        self._is_suppressed = self._is_stopping = self._is_tearing_down = False
+        # The id of the framework for which this copy has waited as a standby.
+        self._awaited_id: str | None = None
+        self._has_run = self._is_suppressed = self._is_stopping = self._is_tearing_down = False
 
     def active(self) -> list[Status]:
         """Returns the tasks that have not ended."""
@@ -124,6 +126,10 @@ class Framework:
 
         An update is acknowledged after `on_update` has returned. `on_drain` returns whether the tasks may be killed now.
         """
+        # After an exception, `tasks` can have launches that were never sent, and updates that were never handled.
+        if self._has_run:
+            raise Error(f"cannot run framework '{self._info['name']}' again: create a new `Framework`, which resumes its tasks")
+        self._has_run = True
         callbacks = Callbacks(on_offers, on_update, on_drain)
         while not self._is_stopping:
             if subscribed := self._subscribe():
@@ -159,6 +165,7 @@ class Framework:
             except CONNECTION_ERRORS as error:
                 self._warn(f"cannot subscribe at {master}: {error}")
             except ResponseError as error:
+                self._awaited_id = error.framework_id or self._awaited_id
                 if error.is_overload or (error.status == 401 and self._cluster.has_token_file()):
                     is_transient = True
                     self._warn(f"cannot subscribe at {master}: {error}")
@@ -185,6 +192,10 @@ class Framework:
     def _serve(self, subscription: Subscription, view: Json, callbacks: Callbacks) -> None:
         """Handles events and sends calls, until the subscription is lost or the scheduler stops."""
         completed = self._tasks.restore(view)
+        if self._awaited_id not in (None, self.id) and not self.tasks:
+            log.warning("framework %s was removed while this copy waited as a standby", self._awaited_id)
+            self.teardown()
+        self._awaited_id = None
         answered = self._resume()
         for status in completed:
             self._report(status, callbacks)
@@ -249,6 +260,8 @@ class Framework:
         return any(not self._tasks.find(it["task_id"]["value"]) for it in operation.get("launch", {}).get("task_infos", []))
 
     def _report(self, status: Status, callbacks: Callbacks) -> None:
+        if status.state in (State.DROPPED, State.ERROR):
+            log.warning("task '%s' has not started: %s", status.name, status.message or status.state)
         if status.state is State.DROPPED:
             self.revive()
         callbacks.update(status)
@@ -256,7 +269,7 @@ class Framework:
     def _handle(self, event: Json, answered: set[str], callbacks: Callbacks) -> None:
         body = event.get(event["type"].lower(), {})
         match event["type"]:
-            case "OFFERS":
+            case "OFFERS" if not self._is_tearing_down:
                 if offers := [Offer(it, self._tasks) for it in body.get("offers", []) if it["id"]["value"] not in answered]:
                     callbacks.offers(offers.copy())
                     for offer in offers:

@@ -48,7 +48,8 @@ class Subscription:
             else:
                 raise ConnectionError("the masters disagree about the leader")
             if self._response.status != http.HTTPStatus.OK:
-                raise ResponseError(self._response.status, self._response.read().decode(errors="replace"))
+                text = self._response.read().decode(errors="replace")
+                raise ResponseError(self._response.status, text, self._response.headers["Mesolith-Framework-Id"])
             event = read_event(self._response)
             if event["type"] != "SUBSCRIBED":
                 raise Error(event["error"]["message"])

@@ -25,6 +25,8 @@ class Master(ThreadingHTTPServer):
         self.failures: dict[str, list[int]] = {}
         self.view: Json = {"tasks": [], "unreachable_tasks": [], "completed_tasks": []}
         self.leader = self.address
+        # The id of the framework for which a 503 makes the scheduler a standby.
+        self.awaited_id: str | None = None
         self.heartbeat_seconds = 15.0
         threading.Thread(target=self.serve_forever, args=[0.01], daemon=True).start()
 
@@ -62,6 +64,8 @@ class Handler(BaseHTTPRequestHandler):
         self.send_response(status)
         self.send_header("Location", f"//{self.server.leader}{self.path}")
         self.send_header("Content-Length", str(len(body)))
+        if status == 503 and self.server.awaited_id:
+            self.send_header("Mesolith-Framework-Id", self.server.awaited_id)
         self.end_headers()
         self.wfile.write(body)
 

@@ -70,10 +70,19 @@ class FrameworkTest(unittest.TestCase):
         self.addCleanup(follower.close)
         follower.leader = self.master.address
         self.cluster = Cluster(follower.address, token="fixed", environment={})
-        self.master.failures["SUBSCRIBE"] = [503]
+        self.master.failures["SUBSCRIBE"], self.master.awaited_id = [503], "assigned"
         self.assertNotIn("framework_id", self.start())
         self.assertEqual(self.master.expect("SUBSCRIBE")["authorization"], "Bearer fixed")
         self.launch()
+
+    def test_a_standby_launches_nothing_after_a_teardown(self) -> None:
+        self.master.failures, self.master.awaited_id = {"SUBSCRIBE": [503], "TEARDOWN": [429] * 3}, "removed"
+        self.start()
+        self.master.expect("SUBSCRIBE")
+        self.master.offer("o1")
+        for _ in range(4):
+            self.master.expect("TEARDOWN")
+        self.assertEqual((self.outcome.get(timeout=TIMEOUT), dict(self.framework.tasks)), ("returned", {}))
 
     def test_an_accept_without_a_response_is_repeated_on_the_same_offer(self) -> None:
         self.master.failures["ACCEPT"] = [LOST] * 3
@@ -127,6 +136,7 @@ class FrameworkTest(unittest.TestCase):
         self.assertEqual(self.outcome.get(timeout=TIMEOUT), "the callback has failed")
         self.assertTrue(self.master.calls.empty())
         self.assertEqual(self.updates, [("work", "TASK_RUNNING"), ("work", "TASK_FAILED")])
+        self.assertRaisesRegex(Error, "create a new", self.framework.run, self.on_offers, self.on_update)
 
     def test_missing_heartbeats_cause_a_resubscription_that_stays_suppressed(self) -> None:
         self.master.heartbeat_seconds = 0.1

@@ -16,9 +16,14 @@ pub enum Rejection {
     FrameworkNotSubscribed,
     /// Another scheduler has the framework of a namespace with this name. The caller retries.
     #[error(
-        "Framework '{0}' has another scheduler; retry until that has disconnected, or choose another name"
+        "Framework '{name}' has another scheduler; retry until that has disconnected, or choose another name"
     )]
-    FrameworkInUse(Arc<str>),
+    FrameworkInUse {
+        /// Its `FrameworkInfo.name`.
+        name: Arc<str>,
+        /// Its id in Mesos's messages.
+        wire_id: Arc<str>,
+    },
     /// The `FrameworkInfo` or its update is invalid.
     #[error("{0}")]
     FrameworkInvalid(Arc<str>),

@@ -2,6 +2,7 @@
 
 import json
 import random
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from daemons import wait
@@ -167,6 +168,39 @@ def run(mesolith: str, rng: random.Random) -> None:
         successor.reach("server", "TASK_KILLED")
 
 
+def restore(site: Site, zebra: Framework, name: str, created: Message) -> None:
+    """A restore waits only for the task on its volume, and lets no other take its place."""
+    disk = scalar("disk", 4, role="zebra", reservation={})
+    other = disk | {"disk": created["disk"] | {"persistence": {"id": "other"}}}
+    before = {"type": "RESERVE", "reserve": {"resources": [disk]}}, {"type": "CREATE", "create": {"volumes": [other]}}
+    await_volume(zebra)
+    zebra.launch(with_volume("user", "exec sleep 1000", created), with_volume("bystander", "exec sleep 1000", other), before=before)
+    for running in ("user", "bystander"):
+        zebra.reach(running, "TASK_RUNNING")
+    restoring = ThreadPoolExecutor(1).submit(site.ann.run, "backup", "restore-volume", name)
+    wait("the restore's wait", lambda: '"stopping"' in site.ann.run("backup", "status", "zebra", "--json").stdout)
+    zebra.launch(with_volume("successor", "true", created))
+    assert "'rows' is being restored" in zebra.reach("successor", "TASK_ERROR")["message"]
+    site.ann.run("task", "kill", "user")
+    restoring.result()
+    assert zebra.updates["bystander"]["state"] == "TASK_RUNNING"
+
+
+def release(site: Site, zebra: Framework) -> None:
+    """Only the team's operators release what a removed framework has left, and nothing of a service."""
+    agent = zebra.offer()["agent_id"]["value"]
+    zebra.send("KILL", {"task_id": {"value": "bystander"}})
+    zebra.reach("bystander", "TASK_KILLED")
+    site.ann.run("framework", "teardown", "zebra/batch")
+    for volume_id in ("rows", "other"):
+        for caller in (site.bob, site.vic):
+            caller.run("volume", "destroy", agent, volume_id, status=1)
+        site.ann.run("volume", "destroy", agent, volume_id)
+    site.vic.run("unreserve", agent, "disk:12", "--role=zebra", status=1)
+    site.ann.run("unreserve", agent, "disk:12", "--role=zebra")
+    assert "namespace:zebra@" not in json.dumps(site.admin.call("GET", "/slaves"))
+
+
 def run_long(mesolith: str, rng: random.Random) -> None:
     """Runs a custom executor, and restores a framework's volume as a member."""
     with site_of(mesolith, hosts=1) as site:
@@ -182,8 +216,9 @@ def run_long(mesolith: str, rng: random.Random) -> None:
         name = f"zebra:rows@{site.host.name}"
         for caller in (site.bob, site.vic):
             caller.run("backup", "restore-volume", name, status=1)
-        site.ann.run("backup", "restore-volume", name)
+        restore(site, zebra, name, created)
         await_volume(zebra)
         zebra.launch(with_volume("reader", "grep one /data/rows", created))
         zebra.reach("reader", "TASK_FINISHED")
         executor(site, zebra)
+        release(site, zebra)

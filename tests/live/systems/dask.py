@@ -9,7 +9,7 @@ import time
 import urllib.request
 from collections import Counter
 from collections.abc import Callable, Iterator
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from random import Random
 
@@ -77,15 +77,18 @@ class Team:
         known = {it["id"] for it in self.framework()["tasks"]}
         poll(f"a new worker of {self.name}", lambda: {it["id"] for it in self.workers()} - known)
 
-    def start_job(self) -> Future[str]:
-        words = ["run", "-T", "-v", f"./{JOB.name}:/busy.py:ro", "job", "python", "/busy.py"]
-        return ThreadPoolExecutor(1).submit(self.compose, *words, timeout=6 * TIMEOUT)
+    def start_job(self) -> str:
+        """Returns the job's name. It is detached, because a command ends with the master that relays its output."""
+        return self.compose("run", "-d", "-v", f"./{JOB.name}:/busy.py:ro", "job", "python", "/busy.py").strip()
 
     def stop_job(self) -> None:
         self.compose("exec", "scheduler", "python", "-c", "import distributed as d; d.Event('stop', d.Client('scheduler:8786')).set()")
 
-    def check(self, job: Future[str]) -> None:
-        result = json.loads(next(it for it in job.result().splitlines() if it.startswith("{")))
+    def check(self, job: str) -> None:
+        def printed() -> str | None:
+            return next((it for it in self.site.member("job", "logs", job).splitlines() if it.startswith("{")), None)
+
+        result = json.loads(poll("the job's result", printed))
         parts = result["parts"]
         assert result == {"parts": parts, "total": sum(it * it for it in range(parts)), "started": parts, "repeated": []}, result
         self.site.step(f"{self.name} has the right result, and each of its {parts} parts has started once")

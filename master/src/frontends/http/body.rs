@@ -1,9 +1,12 @@
 //! Response bodies and error responses.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{ALLOW, CONTENT_TYPE, HeaderValue, LOCATION, RETRY_AFTER, WWW_AUTHENTICATE};
+use http::header::{
+    ALLOW, CONTENT_TYPE, HeaderName, HeaderValue, LOCATION, RETRY_AFTER, WWW_AUTHENTICATE,
+};
 use http::{Response, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Empty, Full};
@@ -93,6 +96,11 @@ pub(crate) enum ApiError {
     Evicted {
         is_executing: bool,
     },
+    /// Another scheduler has the framework with this id.
+    Standby {
+        wire_id: Arc<str>,
+        text: String,
+    },
     /// The outcome of the call is unknown.
     OutcomeUnknown,
     /// Redirects the request to the leader.
@@ -137,7 +145,7 @@ impl From<Rejection> for ApiError {
         match rejection {
             Rejection::FrameworkNotSubscribed => Self::Forbidden(text),
             Rejection::Conflict(_) => Self::Conflict(text),
-            Rejection::FrameworkInUse(_) => Self::Unavailable(text),
+            Rejection::FrameworkInUse { wire_id, .. } => Self::Standby { wire_id, text },
             Rejection::Changed => Self::Changed(text),
             _ => Self::BadRequest(text),
         }
@@ -193,6 +201,7 @@ impl ApiError {
             Self::TooMany(retry_after, text) => return too_many(retry_after, text),
             Self::BadGateway(text) => (StatusCode::BAD_GATEWAY, text),
             Self::Unavailable(text) => (StatusCode::SERVICE_UNAVAILABLE, text),
+            Self::Standby { wire_id, text } => return standby(&wire_id, text),
             Self::Evicted { is_executing } => return evicted(is_executing),
             Self::OutcomeUnknown => return outcome_unknown(),
             Self::Redirect(location) => return redirect(&location),
@@ -231,6 +240,13 @@ fn outcome_unknown() -> Response<Body> {
     let mut response = buffered("text/plain; charset=utf-8", text);
     *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
     response.headers_mut().insert(OUTCOME, HeaderValue::from_static("UNKNOWN"));
+    response
+}
+
+fn standby(wire_id: &str, text: String) -> Response<Body> {
+    let mut response = ApiError::Unavailable(text).into_response();
+    let name = HeaderName::from_static("mesolith-framework-id");
+    response.headers_mut().extend(wire_id.parse().map(|value| (name, value)));
     response
 }
 

@@ -16,7 +16,7 @@ pub(crate) mod tasks;
 mod validate;
 pub(crate) mod weights;
 
-use protocol::access::Action;
+use protocol::access::{Action, Rights};
 use protocol::v1::master::call::SetLoggingLevel;
 use scheduler_api::permissions::may_change_tenant;
 use statemachine::{Rejection, framework};
@@ -40,6 +40,11 @@ pub(crate) fn set_logging_level(
         .map_err(OperatorError::Invalid)
 }
 
+/// Returns whether a caller is an operator of a framework's namespace.
+fn operates(rights: &Rights, tenant: &framework::Tenant) -> bool {
+    rights.is_operator_of(&tenant.namespace) && may_change_tenant(rights, tenant)
+}
+
 /// Tears down a framework. Requires that permission in the ACLs, or to operate its namespace.
 pub(crate) async fn teardown(
     master: &Master,
@@ -50,9 +55,8 @@ pub(crate) async fn teardown(
     let state = master.committed.state();
     // Includes completed frameworks, because this call may be a retry.
     let (found, rights) = (state.framework_ids.get(wire_id).copied(), &change.permissions);
-    let is_operator = found.and_then(|id| state.tenant_of(id)).is_some_and(|tenant| {
-        rights.is_operator_of(&tenant.namespace) && may_change_tenant(rights, tenant)
-    });
+    let is_operator =
+        found.and_then(|id| state.tenant_of(id)).is_some_and(|it| operates(rights, it));
     if !is_operator
         && rights.namespaces().next().is_some()
         && !rights.may_any(Action::TeardownFrameworks)

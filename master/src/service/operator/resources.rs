@@ -1,12 +1,16 @@
 //! Operator calls for reservations and persistent volumes.
 
+use protocol::access::Rights;
 use protocol::v1::master::Call;
 use protocol::v1::master::call::Type;
 use statemachine::Reply;
+use statemachine::agent::Agent;
+use statemachine::framework::Tenant;
 use statemachine::operation::{Operate, Request};
+use statemachine::resources::Resource;
 
 use super::outcome::OperationRef;
-use super::{Change, OperatorError};
+use super::{Change, OperatorError, operates};
 use crate::service::master::Master;
 use crate::wire::convert::operation;
 
@@ -62,10 +66,28 @@ pub(crate) async fn apply(
     agent: &str,
     request: Request,
 ) -> Result<Option<OperationRef>, OperatorError> {
-    change.permissions.check_conversion(&request).map_err(OperatorError::Forbidden)?;
-    let agent = master.committed.state().parse_agent(agent);
+    let state = master.committed.state();
+    let agent = state.parse_agent(agent);
+    let known = agent.and_then(|id| state.agents.get(&id));
+    if !known.is_some_and(|it| releases_own(&change.permissions, it, &request)) {
+        change.permissions.check_conversion(&request).map_err(OperatorError::Forbidden)?;
+    }
     Ok(match change.submit(master, Operate { agent, request }).await?? {
         Reply::Converted(agent, directive) => Some(OperationRef { agent, directive }),
         _ => None,
     })
+}
+
+/// Returns whether an operator of namespaces only gives up what their frameworks have reserved or created.
+fn releases_own(rights: &Rights, agent: &Agent, request: &Request) -> bool {
+    let (Request::Unreserve(Ok(resources)) | Request::Destroy(Ok(resources))) = request else {
+        return false;
+    };
+    let owner = |given: &Resource| match given.volume_id() {
+        // A request can name any creator, so the agent's volume decides.
+        Some(id) => Tenant::of_resource(agent.total.iter().find(|it| it.volume_id() == Some(id))?),
+        None => Tenant::of_resource(given),
+    };
+    !resources.is_empty()
+        && resources.iter().all(|it| owner(it).is_some_and(|own| operates(rights, &own)))
 }

@@ -47,7 +47,7 @@ pub(crate) async fn subscribe(
     match command {
         Ok(command) => {
             // The state machine decides again. Only here can a standby get a status that every client retries.
-            if let Err(rejection @ Rejection::FrameworkInUse(_)) =
+            if let Err(rejection @ Rejection::FrameworkInUse { .. }) =
                 command.target(&master.committed.load().state)
             {
                 return Err(rejection.into());

@@ -16,6 +16,7 @@ use protocol::access::{Acls, Rights};
 use protocol::v1::{self, offer::operation::LaunchGroup};
 use scheduler_core::model::{Images, Spec};
 use scheduler_core::template::Template;
+use scheduler_core::volumes::transfers::is_held;
 use scheduler_render::FrameworkLaunch;
 use statemachine::agent::Agent;
 use statemachine::framework::{Framework, Tenant};
@@ -47,6 +48,8 @@ pub struct Admission<'a> {
 impl Admission<'_> {
     /// Returns the confined form of a valid task, or the refused fields with their causes and remedies.
     pub fn task(&self, mut task: v1::TaskInfo) -> Result<v1::TaskInfo, String> {
+        let of_executor = task.executor.iter().flat_map(|it| &it.resources);
+        self.check_volumes(task.resources.iter().chain(of_executor))?;
         let Some(executor) = task.executor.take() else {
             let translate = |fields: &mut Fields| task::template(self.context, &task, fields);
             let (spec, images, agent) = self.admit(translate, Kind::Task)?;
@@ -65,6 +68,8 @@ impl Admission<'_> {
 
     /// Like [`Self::task`], for a task group, which becomes a pod.
     pub fn group(&self, group: LaunchGroup) -> Result<LaunchGroup, String> {
+        let of_tasks = group.task_group.tasks.iter().flat_map(|it| &it.resources);
+        self.check_volumes(of_tasks.chain(&group.executor.resources))?;
         let translate = |fields: &mut Fields| task::pod(self.context, &group, fields);
         let (spec, images, agent) = self.admit(translate, Kind::Group)?;
         let launch = self.launch(&spec, &images, agent);
@@ -72,6 +77,21 @@ impl Admission<'_> {
         let tasks = tasks.map(|(task, container)| launch.task(task, container)).collect();
         let task_group = v1::TaskGroupInfo { tasks };
         Ok(LaunchGroup { executor: launch.executor(group.executor), task_group })
+    }
+
+    /// Refuses a volume that a restore waits for, because a scheduler that replaces its task would delay that forever.
+    fn check_volumes<'r>(
+        &self,
+        resources: impl Iterator<Item = &'r v1::Resource>,
+    ) -> Result<(), String> {
+        let mut ids = resources.filter_map(|it| Some(&*it.disk.as_ref()?.persistence.as_ref()?.id));
+        let (state, role) = (self.context.state, &*self.tenant.namespace);
+        let held = self.agent.and_then(|agent| ids.find(|id| is_held(state, agent, (role, id))));
+        held.map_or(Ok(()), |id| {
+            Err(format!(
+                "resources: the volume '{id}' is being restored; launch the task again later"
+            ))
+        })
     }
 
     fn launch<'s>(

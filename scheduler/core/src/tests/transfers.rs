@@ -371,6 +371,7 @@ fn volumes_of_a_framework_with_one_id_keep_their_own_data() {
         save(&mut harness, snapshot, all[position].protected(agents[position]));
     }
     assert_eq!(snapshots(&restores(&harness, "")), ["first", "second"]);
+    assert_eq!(all[0].parts[0].volumes_on(harness.cluster(), agents[1]), []);
     let error = complete_name(harness.state(), &all, "other:data").expect_err("ambiguous");
     assert!(error.ends_with("other:data@node-1, other:data@node-2"), "{error}");
 

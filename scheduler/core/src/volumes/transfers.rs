@@ -8,7 +8,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use platform_state::backups::{Backup, Phase, Source, Transfer, Volume};
 use statemachine::agent::Agent;
-use statemachine::framework::Tenant;
 use statemachine::resources::Resource;
 use statemachine::task::Task;
 use statemachine::{AgentId, TaskId, Time};
@@ -188,21 +187,42 @@ fn running_task<'a>(
     cluster: &'a statemachine::State,
     transfer: &Transfer,
 ) -> Option<&'a Task> {
-    let is_own = |it: &Resource| {
-        it.volume_id().is_some()
-            && it.dynamic_reservation().is_some_and(|it| transfer.includes(&it.labels))
-            // Frameworks choose their own labels, so those of another team can be the same.
-            && transfer.volumes.iter().any(|(own, _)| Tenant::of_resource(&own.resource) == Tenant::of_resource(it))
+    let is_own = |agent: &Agent, it: &Resource| has_volume(transfer, agent, it);
+    let agents = cluster.agents.values().filter(|own| own.total.iter().any(|it| is_own(own, it)));
+    let mut awaited = agents.filter(|it| is_awaited((state, cluster), transfer, it.id));
+    awaited.find_map(|agent| {
+        let mut tasks = agent.tasks.iter().filter_map(|key| Some(&**cluster.tasks.get(key)?));
+        tasks.find(|task| {
+            let is_remnant = task.kill.is_some()
+                && state.framework == Some(task.key.framework)
+                && !state.owners.contains_key(&task.key.task);
+            !task.state.is_terminal()
+                && (is_remnant || task.resources.iter().any(|it| is_own(agent, it)))
+        })
+    })
+}
+
+/// Returns whether a transfer has a volume of an agent. Labels identify only the scheduler's own reservations, because
+/// other frameworks choose theirs.
+fn has_volume(transfer: &Transfer, agent: &Agent, resource: &Resource) -> bool {
+    let is_same = |own: &Volume| {
+        if !own.owner.is_empty() {
+            return resource.dynamic_reservation().is_some_and(|it| it.labels == own.labels());
+        }
+        own.resource.volume_id() == resource.volume_id()
+            && (own.host.as_ref() == Some(&agent.description.hostname)
+                || transfer.phase.target() == Some(agent.id))
     };
-    let agents = cluster.agents.values().filter(|it| it.total.iter().any(is_own));
-    let awaited = agents.filter(|it| is_awaited((state, cluster), transfer, it.id));
-    awaited.flat_map(|it| it.tasks.iter()).find_map(|key| {
-        let task: &Task = cluster.tasks.get(key)?;
-        let is_remnant = task.kill.is_some()
-            && state.framework == Some(key.framework)
-            && !state.owners.contains_key(&key.task);
-        (!task.state.is_terminal() && (is_remnant || task.resources.iter().any(is_own)))
-            .then_some(task)
+    resource.volume_id().is_some() && transfer.volumes.iter().any(|(own, _)| is_same(own))
+}
+
+/// Returns whether a transfer keeps new tasks from the volume with this id in a role of an agent.
+pub fn is_held(state: &State, agent: &Agent, (role, id): (&str, &str)) -> bool {
+    let is_named =
+        |it: &&Resource| it.volume_id().is_some_and(|own| (&**own.0, &**own.1) == (role, id));
+    let mut holding = state.platform.backups.active().filter(|(_, it)| it.phase.is_holding());
+    holding.any(|(_, transfer)| {
+        agent.total.iter().filter(is_named).any(|it| has_volume(transfer, agent, it))
     })
 }
 

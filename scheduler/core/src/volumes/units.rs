@@ -76,8 +76,9 @@ impl Part {
         if self.agent == Some(agent) {
             return self.volumes().collect();
         }
-        let holding =
-            cluster.agents.get(&agent).and_then(|it| super::Holding::on(it, &self.labels));
+        // Another framework's volume has no former copies, and its labels need not be unique.
+        let agent = self.id.and(cluster.agents.get(&agent));
+        let holding = agent.and_then(|it| super::Holding::on(it, &self.labels));
         let resources = holding.into_iter().flat_map(super::Holding::volumes);
         resources.map(|it| self.describe(it.clone())).collect()
     }

@@ -34,13 +34,13 @@ impl Subscribe {
             let cause = format!("The framework '{own}' of a namespace cannot change its name");
             return Err(Rejection::FrameworkInvalid(cause.into()));
         }
+        let in_use =
+            || Rejection::FrameworkInUse { name: name.clone(), wire_id: framework.wire_id.clone() };
         match framework.connection {
             // If the newest stream won, two copies would displace each other in a loop.
-            Connection::Connected(_) => Err(Rejection::FrameworkInUse(name.clone())),
+            Connection::Connected(_) => Err(in_use()),
             // A change of the leader leaves the framework to the copy that was subscribed, which knows the id.
-            Connection::Awaited { .. } if known.is_none() => {
-                Err(Rejection::FrameworkInUse(name.clone()))
-            }
+            Connection::Awaited { .. } if known.is_none() => Err(in_use()),
             Connection::Awaited { .. } | Connection::Disconnected { .. } => Ok(Some(framework.id)),
         }
     }
@@ -112,14 +112,12 @@ mod tests {
     fn a_standby_takes_over_if_the_scheduler_misses_a_new_leader() {
         let mut world = world();
         let first = ask(&mut world, DASK, None).expect("created");
+        let in_use = Rejection::FrameworkInUse { name: "dask".into(), wire_id: first.1.clone() };
         world.lead(2);
-        assert_eq!(ask(&mut world, DASK, None), Err(Rejection::FrameworkInUse("dask".into())));
+        assert_eq!(ask(&mut world, DASK, None), Err(in_use.clone()));
         world.pass_ms(30_000);
         assert_eq!(ask(&mut world, DASK, None), Ok(first.clone()));
-        assert_eq!(
-            ask(&mut world, DASK, Some(&first.1)),
-            Err(Rejection::FrameworkInUse("dask".into()))
-        );
+        assert_eq!(ask(&mut world, DASK, Some(&first.1)), Err(in_use));
     }
 
     #[test]
