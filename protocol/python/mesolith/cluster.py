@@ -21,6 +21,11 @@ def resolve(value: str) -> str:
     return value.strip()
 
 
+def is_namespace(principal: str | None) -> bool:
+    """Returns whether a principal is the one that the masters give to a namespace's frameworks and their reservations."""
+    return (principal or "").startswith("namespace:")
+
+
 def addresses(text: str) -> list[str]:
     if "://" in text:
         raise Error(f"cannot use the masters '{text}': expected HOST:PORT,...")

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Any
 
-from .cluster import Cluster
+from .cluster import Cluster, is_namespace
 from .errors import Error, ResponseError
 from .offers import Offer
 from .subscription import CONNECTION_ERRORS, Received, Subscription
@@ -52,7 +52,7 @@ class Callbacks:
 class Framework:
     """A framework, whose tasks outlive its scheduler. Any thread can call the methods other than `run`.
 
-    The masters find a namespace's framework by `name`. Without a token and a `namespace`, `id` defaults to `name` for that purpose.
+    The masters find a namespace's framework by `name`. Outside the namespaces, `id` defaults to `name` for that purpose.
     `info` has further fields of Mesos's FrameworkInfo.
     """
 
@@ -66,7 +66,7 @@ class Framework:
         cluster: Cluster | None = None,
     ) -> None:
         self._cluster = cluster or Cluster()
-        namespace = namespace or self._cluster.namespace
+        namespace = self._namespace = namespace or self._cluster.namespace
         self.id = id or (None if namespace or self._cluster.has_token() else name)
         self._info: Json = {"name": name, "user": "", "roles": [namespace or "*"], "checkpoint": True}
         self._info["failover_timeout"] = FAILOVER_SECONDS
@@ -161,6 +161,9 @@ class Framework:
                     self.id = subscription.framework_id
                     subscription.listen(self._events.put)
                     view = subscription.framework()
+                    if not identity and not is_namespace(view.get("principal")):
+                        self._leave_unnamed(subscription)
+                        return None
                     stack.pop_all()
             except CONNECTION_ERRORS as error:
                 self._warn(f"cannot subscribe at {master}: {error}")
@@ -182,6 +185,14 @@ class Framework:
         if rejection and not is_transient:
             raise Error(f"cannot subscribe framework '{self._info['name']}': {rejection}")
         return None
+
+    def _leave_unnamed(self, subscription: Subscription) -> None:
+        """Removes an administrator's new framework outside the namespaces, which no later scheduler would find by its name."""
+        self.id = None
+        subscription.call("TEARDOWN", {})
+        if self._namespace:
+            raise Error(f"the namespace '{self._namespace}' does not exist; to use it as a role, pass an `id`")
+        self.id = self._info["name"]
 
     def _fail(self, cause: str) -> None:
         """Raises the leader's error, unless it confirms a teardown."""

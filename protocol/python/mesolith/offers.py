@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
+from .cluster import is_namespace
 from .errors import Error
 from .tasks import Json, Task, Tasks
 
@@ -21,6 +22,8 @@ class Offer:
         # How long the unused resources are not offered again.
         self.refuse_seconds = 5.0
         plain = [it for it in info.get("resources", []) if it["type"] == "SCALAR" and not it.keys() & {"disk", "revocable"}]
+        # What a framework of the namespace has reserved belongs beside its volumes.
+        plain = [it for it in plain if not any(is_namespace(own.get("principal")) for own in it.get("reservations", []))]
         # Reserved resources come first, because no other role can use them.
         plain.sort(key=lambda it: not it.get("reservations") and it.get("role", "*") == "*")
         self._free: list[Json] = [it | {"scalar": dict(it["scalar"])} for it in plain]
@@ -29,7 +32,7 @@ class Offer:
         self._is_answered = False
 
     def free(self, name: str) -> float:
-        """Returns the unused amount of a resource, such as `cpus`, without volumes and revocable resources."""
+        """Returns the unused amount of a resource, such as `cpus`, that `launch` can use."""
         return round(float(sum(it["scalar"]["value"] for it in self._free if it["name"] == name)), DECIMALS)
 
     def fits(self, task: Task) -> bool:

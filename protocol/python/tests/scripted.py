@@ -23,7 +23,7 @@ class Master(ThreadingHTTPServer):
         self.events: queue.SimpleQueue[Json | None] = queue.SimpleQueue()
         # For each type of call, the statuses of the next responses.
         self.failures: dict[str, list[int]] = {}
-        self.view: Json = {"tasks": [], "unreachable_tasks": [], "completed_tasks": []}
+        self.view: Json = {"principal": "namespace:shop", "tasks": [], "unreachable_tasks": [], "completed_tasks": []}
         self.leader = self.address
         # The id of the framework for which a 503 makes the scheduler a standby.
         self.awaited_id: str | None = None

@@ -84,6 +84,18 @@ class FrameworkTest(unittest.TestCase):
             self.master.expect("TEARDOWN")
         self.assertEqual((self.outcome.get(timeout=TIMEOUT), dict(self.framework.tasks)), ("returned", {}))
 
+    def test_an_administrators_framework_gets_its_name_as_its_id(self) -> None:
+        self.master.view["principal"] = "admin"
+        self.start()
+        self.master.expect("TEARDOWN")
+        self.assertEqual(self.master.expect("SUBSCRIBE")["framework_id"], {"value": "test"})
+
+    def test_an_unknown_namespace_ends_the_run(self) -> None:
+        self.master.view["principal"], self.cluster.namespace = "admin", "shpo"
+        self.start()
+        self.master.expect("TEARDOWN")
+        self.assertIn("the namespace 'shpo' does not exist", self.outcome.get(timeout=TIMEOUT))
+
     def test_an_accept_without_a_response_is_repeated_on_the_same_offer(self) -> None:
         self.master.failures["ACCEPT"] = [LOST] * 3
         self.start()

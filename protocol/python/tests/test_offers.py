@@ -18,7 +18,8 @@ def offer_of(tasks: Tasks, *resources: dict[str, Any]) -> Offer:
 class OfferTest(unittest.TestCase):
     def test_tasks_take_reserved_resources_first_and_never_more_than_the_offer(self) -> None:
         reserved = {"reservations": [{"type": "STATIC", "role": "r"}]}
-        offer = offer_of(Tasks(), scalar("cpus", 0.25), scalar("cpus", 0.05, **reserved), scalar("cpus", 4, revocable={}))
+        of_store = scalar("cpus", 1, reservations=[{"type": "DYNAMIC", "role": "r", "principal": "namespace:r@1"}])
+        offer = offer_of(Tasks(), scalar("cpus", 0.25), scalar("cpus", 0.05, **reserved), scalar("cpus", 4, revocable={}), of_store)
         for name in "abc":
             offer.launch(Task(name))
         with self.assertRaisesRegex(Error, "the offer has less"):

@@ -152,7 +152,7 @@ def check_logs(project: Project) -> None:
     wait("the output of both tasks", lambda: project.run("logs", "flaky") == b"started\ncrashed\nstarted\n")
     project.run("stop", "flaky")
     assert project.run("logs", "flaky") == b"started\ncrashed\nstarted\n"
-    project.run("run", "-d", "--name", "rows", "db", "seq", "100000")
+    assert project.run("run", "-d", "--name", "rows", "db", "seq", "100000") == b"team.my--shop.rows\n"
     project.run("wait", "team.my--shop.rows", noun="job")
     for verb in ("logs", "start"):
         output = project.run(verb, "team.my--shop.rows", noun="job", status=INCOMPLETE, error="stdout is incomplete")

@@ -169,20 +169,21 @@ def run(mesolith: str, rng: random.Random) -> None:
 
 
 def restore(site: Site, zebra: Framework, name: str, created: Message) -> None:
-    """A restore waits only for the task on its volume, and lets no other take its place."""
+    """A restore kills only the task on its volume, and lets no other take its place."""
     disk = scalar("disk", 4, role="zebra", reservation={})
     other = disk | {"disk": created["disk"] | {"persistence": {"id": "other"}}}
     before = {"type": "RESERVE", "reserve": {"resources": [disk]}}, {"type": "CREATE", "create": {"volumes": [other]}}
     await_volume(zebra)
-    zebra.launch(with_volume("user", "exec sleep 1000", created), with_volume("bystander", "exec sleep 1000", other), before=before)
+    user = with_volume("user", "trap '' TERM; sleep 1000", created) | {"kill_policy": {"grace_period": {"nanoseconds": 8 * 10**9}}}
+    zebra.launch(user, with_volume("bystander", "exec sleep 1000", other), before=before)
     for running in ("user", "bystander"):
         zebra.reach(running, "TASK_RUNNING")
     restoring = ThreadPoolExecutor(1).submit(site.ann.run, "backup", "restore-volume", name)
     wait("the restore's wait", lambda: '"stopping"' in site.ann.run("backup", "status", "zebra", "--json").stdout)
     zebra.launch(with_volume("successor", "true", created))
     assert "'rows' is being restored" in zebra.reach("successor", "TASK_ERROR")["message"]
-    site.ann.run("task", "kill", "user")
-    restoring.result()
+    assert f"any task on volume {name} is killed" in restoring.result().stderr
+    zebra.reach("user", "TASK_KILLED")
     assert zebra.updates["bystander"]["state"] == "TASK_RUNNING"
 
 

@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use platform_state::backups::{Command, Phase, Source, Transfer};
-use statemachine::AgentId;
 use statemachine::operation::{Operate, Request};
 use statemachine::quota::{Before, SetQuotas};
 use statemachine::resources::{Name, Resource, Resources};
+use statemachine::task::Kill;
+use statemachine::{AgentId, TaskKey};
 
 use super::Step;
 use crate::event::Event;
@@ -14,7 +16,9 @@ use crate::model::{Instance, Place, Release};
 use crate::placement::available;
 use crate::services::Rejection;
 use crate::volumes::targets::take_space;
-use crate::volumes::transfers::{awaited_rollback, blocker, former_copies, is_connected};
+use crate::volumes::transfers::{
+    awaited_rollback, blocker, former_copies, has_volume, is_connected,
+};
 use crate::volumes::units::{Part, Unit, owners, units};
 use crate::volumes::{Holding, is_lost};
 
@@ -32,10 +36,13 @@ impl Step<'_> {
             }
             Command::AdvanceTransfer { number, phase: Phase::Stopping(target) } => {
                 let transfer = state.platform.backups.transfers.get(number).cloned();
-                if let Some(transfer) = transfer.filter(|it| matches!(it.source, Source::Agent(_)))
-                {
-                    self.prepare_move((*number, &*transfer), *target)?;
-                    self.permit_move(&transfer)?;
+                match transfer {
+                    Some(transfer) if matches!(transfer.source, Source::Agent(_)) => {
+                        self.prepare_move((*number, &*transfer), *target)?;
+                        self.permit_move(&transfer)?;
+                    }
+                    Some(transfer) => self.kill_tenants_tasks(&transfer),
+                    None => {}
                 }
             }
             Command::AdvanceTransfer { number, phase: Phase::Failed(_) } => {
@@ -63,6 +70,21 @@ impl Step<'_> {
         }
         self.plan_volume_users();
         Ok(())
+    }
+
+    /// Kills the tasks of namespaces' frameworks on the volumes of a restore, as the instances of services stop for it.
+    fn kill_tenants_tasks(&mut self, transfer: &Transfer) {
+        let cluster = self.host.view().cluster;
+        let users = cluster.agents.values().flat_map(|agent| {
+            let tasks = agent.tasks.iter().filter(|key| cluster.tenant_of(key.framework).is_some());
+            tasks.filter_map(|key| cluster.tasks.get(key)).filter(move |task| {
+                !task.state.is_terminal()
+                    && task.resources.iter().any(|it| has_volume(transfer, agent, it))
+            })
+        });
+        for TaskKey { framework, task } in users.map(|it| it.key.clone()).collect::<Vec<_>>() {
+            self.send(Kill { framework, task, agent: None, policy: Bytes::new() });
+        }
     }
 
     fn change_owner(&mut self, transfer: &Transfer, target: AgentId) -> Result<(), Rejection> {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use platform_state::backups::{Command, Phase, Source, Transfer};
 use statemachine::Time;
+use statemachine::framework::Tenant;
 
 use super::driver::{Action, Context, Driver, Move};
 use super::request::{Admitted, Earlier};
@@ -166,7 +167,11 @@ impl Driver for Restore {
                 .map(move |name| Effect::VolumeReplaced { volume: name.into(), at })
         });
         let skipped = self.skipped.iter().cloned().map(Effect::NotRestored);
-        let effects = running.map(Effect::Interrupted).chain(volumes).chain(skipped).collect();
+        let killed = (transfers.iter().flat_map(|transfer| &transfer.volumes))
+            .filter(|(it, _)| Tenant::of_resource(&it.resource).is_some())
+            .map(|(it, _)| Effect::VolumeTasksKilled(it.describe().into()));
+        let stops = running.map(Effect::Interrupted).chain(killed);
+        let effects = stops.chain(volumes).chain(skipped).collect();
         Ok(Admitted {
             target: self.target(transfers),
             plan: Plan { effects },

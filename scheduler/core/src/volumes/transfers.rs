@@ -204,7 +204,7 @@ fn running_task<'a>(
 
 /// Returns whether a transfer has a volume of an agent. Labels identify only the scheduler's own reservations, because
 /// other frameworks choose theirs.
-fn has_volume(transfer: &Transfer, agent: &Agent, resource: &Resource) -> bool {
+pub(crate) fn has_volume(transfer: &Transfer, agent: &Agent, resource: &Resource) -> bool {
     let is_same = |own: &Volume| {
         if !own.owner.is_empty() {
             return resource.dynamic_reservation().is_some_and(|it| it.labels == own.labels());

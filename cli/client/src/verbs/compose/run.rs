@@ -1,12 +1,13 @@
 //! `mesolith compose run`: runs a command in a new container of a service.
 
-use std::io::{self, IsTerminal};
+use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use clap::Args;
 use compose::{Names, OneOff, Options, Project, Target};
 use protocol::v1::environment::Variable;
+use routes::types::StartRun;
 use uuid::Uuid;
 
 use super::attach;
@@ -18,7 +19,6 @@ use crate::client::Leader;
 use crate::exit;
 use crate::interrupt::Interrupts;
 use crate::say::say;
-use crate::verbs::job;
 use crate::verbs::task_console::{Console, Ends};
 use crate::verbs::task_exec::inherited_variable;
 
@@ -167,8 +167,12 @@ impl Run {
         stack.define_jobs(leader, &[own], false).await?;
         stack.announce_logins();
         if self.detach {
-            say(&format!("the job is {id}"));
-            return job::start(leader, &id, "", true).await;
+            let started = leader.call(routes::START_RUN.at(&id).with(&StartRun::default())).await?;
+            if let Some(cause) = &started.unsatisfiable {
+                say(&format!("warning: {id}: {cause}"));
+            }
+            writeln!(io::stdout(), "{id}")?;
+            return Ok(ExitCode::SUCCESS);
         }
         let has_input = self.interactive;
         let console =

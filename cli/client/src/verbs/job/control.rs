@@ -106,7 +106,7 @@ impl Start {
         };
         let arguments: Vec<String> = self.arguments.iter().map(quote).collect();
         let body = StartRun { parameters: self.param.into_iter().collect() };
-        start_with(leader, (&self.job.name, &arguments.join(" ")), &body, self.detach).await
+        start(leader, (&self.job.name, &arguments.join(" ")), &body, self.detach).await
     }
 }
 
@@ -148,16 +148,7 @@ impl Stop {
 }
 
 /// Starts a run and, unless it is detached, follows it to its end.
-pub(crate) async fn start(
-    leader: &Leader,
-    name: &str,
-    arguments: &str,
-    detach: bool,
-) -> anyhow::Result<ExitCode> {
-    start_with(leader, (name, arguments), &StartRun::default(), detach).await
-}
-
-async fn start_with(
+async fn start(
     leader: &Leader,
     (name, arguments): (&str, &str),
     body: &StartRun,

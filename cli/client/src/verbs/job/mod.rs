@@ -20,7 +20,6 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::{Args, Subcommand};
 
-pub(super) use self::control::start;
 pub(super) use self::logs::task_ids;
 pub(super) use self::target::find_if_any;
 pub(super) use self::usage::describe_usage;

@@ -106,6 +106,8 @@ pub enum Effect {
     NothingFound(Absence),
     /// The service stops while the data of its volumes is swapped.
     Interrupted(Path),
+    /// The tasks on this volume of a namespace's framework are killed.
+    VolumeTasksKilled(Arc<str>),
     /// The volume gets its data from this time.
     VolumeReplaced {
         volume: Arc<str>,
@@ -263,6 +265,7 @@ impl Effect {
         match self {
             Self::VolumeMoved(volume)
             | Self::VolumeLeft(volume)
+            | Self::VolumeTasksKilled(volume)
             | Self::VolumeReplaced { volume, .. }
             | Self::VolumeCopied { volume, .. }
             | Self::CopyKept { volume, .. }
@@ -345,6 +348,7 @@ impl fmt::Display for Effect {
             }
             Self::NothingFound(absence) => absence.fmt(f),
             Self::Interrupted(id) => write!(f, "{id} stops while its data is swapped"),
+            Self::VolumeTasksKilled(volume) => write!(f, "any task on volume {volume} is killed"),
             Self::VolumeReplaced { volume, .. } => {
                 write!(f, "volume {volume} is replaced by its earlier data")
             }
