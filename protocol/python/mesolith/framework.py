@@ -202,13 +202,13 @@ class Framework:
 
     def _serve(self, subscription: Subscription, view: Json, callbacks: Callbacks) -> None:
         """Handles events and sends calls, until the subscription is lost or the scheduler stops."""
-        completed = self._tasks.restore(view)
+        restored = self._tasks.restore(view)
         if self._awaited_id not in (None, self.id) and not self.tasks:
             log.warning("framework %s was removed while this copy waited as a standby", self._awaited_id)
             self.teardown()
         self._awaited_id = None
         answered = self._resume()
-        for status in completed:
+        for status in restored:
             self._report(status, callbacks)
         failures, retry_at = 0, 0.0
         while True:

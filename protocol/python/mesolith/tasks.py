@@ -166,7 +166,7 @@ class Tasks:
         return status
 
     def restore(self, framework: Json) -> list[Status]:
-        """Adds the tasks in the masters' view of the framework. Returns the completed tasks that were not known as such.
+        """Adds the tasks in the masters' view of the framework. Returns the states that were not known.
 
         Reconciliation alone would omit the tasks whose terminal update a former scheduler has acknowledged.
         """
@@ -174,9 +174,12 @@ class Tasks:
         if len(completed) >= COMPLETED_TASKS_MAX and any(it["id"] not in self._launches for it in completed):
             self._is_incomplete = True
         others = sorted(framework["tasks"] + framework["unreachable_tasks"], key=lambda it: not State(it["state"]).is_terminal)
+        reported = completed.copy()
         for task in completed + others:
             if task["id"] not in self._launches and task["state"] != State.DROPPED:
                 self._add(Status(task["name"], task["id"], task["slave_id"]))
-        # The stream delivers the states of the others.
-        infos = [(it["statuses"] or [{}])[-1] | {"task_id": {"value": it["id"]}, "state": it["state"]} for it in completed]
+                # The stream delivers a terminal update that nobody has acknowledged, with its message.
+                if task["state"] != State.STAGING and not State(task["state"]).is_terminal:
+                    reported.append(task)
+        infos = [(it["statuses"] or [{}])[-1] | {"task_id": {"value": it["id"]}, "state": it["state"]} for it in reported]
         return [status for info in infos if (status := self.update(info))]

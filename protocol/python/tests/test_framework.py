@@ -120,12 +120,13 @@ class FrameworkTest(unittest.TestCase):
         self.master.expect("SUBSCRIBE")
         self.assertEqual(launched(self.master.expect("ACCEPT")), [])
 
-    def test_a_new_scheduler_knows_the_completed_tasks_before_its_first_offer(self) -> None:
-        self.master.view["completed_tasks"] = [stored("work.1", "TASK_FINISHED")]
+    def test_a_new_scheduler_knows_the_states_of_its_tasks_before_its_first_offer(self) -> None:
+        self.master.view |= {"completed_tasks": [stored("work.1", "TASK_FINISHED")], "tasks": [stored("db.1", "TASK_RUNNING")]}
         self.start()
+        self.master.expect("RECONCILE")
         self.master.offer("o1")
         self.master.expect("DECLINE")
-        self.assertEqual(self.updates, [("work", "TASK_FINISHED")])
+        self.assertEqual(self.updates, [("work", "TASK_FINISHED"), ("db", "TASK_RUNNING")])
 
     def test_a_dropped_task_is_launched_again_and_its_repeated_update_is_ignored(self) -> None:
         self.start()

@@ -24,7 +24,7 @@ pub(super) fn check(change: &Change<'_>) -> Vec<Violation> {
 
 fn check_agent(state: &State, id: AgentId, violations: &mut Vec<Violation>) {
     let agent = state.agents.get(&id);
-    let emptied = agent.is_some_and(|agent| agent.is_emptied());
+    let emptied = agent.is_some_and(|agent| state.is_emptied(agent));
     ensure(violations, NAME, emptied == state.emptied.contains(&id), || {
         format!("agent {id} is empty: {emptied}, but the index disagrees")
     });
@@ -33,7 +33,7 @@ fn check_agent(state: &State, id: AgentId, violations: &mut Vec<Violation>) {
         format!("agent {id} is draining but not deactivated")
     });
     let is_drained = agent.drain.as_ref().is_some_and(|drain| !drain.runs());
-    ensure(violations, NAME, !is_drained || agent.tasks.is_empty(), || {
+    ensure(violations, NAME, !is_drained || state.tasks_holding(agent).next().is_none(), || {
         format!("agent {id} is drained and has tasks {:?}", agent.tasks)
     });
     ensure(violations, NAME, !state.gone_agents.contains_key(&id), || {

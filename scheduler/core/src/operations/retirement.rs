@@ -24,6 +24,10 @@ use crate::services::Rejection;
 /// How long a master may take to leave the quorum.
 const QUORUM_TIMEOUT_MS: u64 = 120_000;
 
+fn has_tasks(view: View<'_>, agent: &Agent) -> bool {
+    view.cluster.tasks_holding(agent).next().is_some()
+}
+
 impl Retirement {
     /// Runs the checks of its admission, which need no feature level.
     pub fn check(&self, state: &State, view: View<'_>) -> Result<(), Rejection> {
@@ -76,7 +80,7 @@ impl Retirement {
 
     fn check_tasks(&self, view: View<'_>) -> Result<(), Rejection> {
         let mut guarded = self.agents(view).into_iter().filter(|_| !self.force);
-        let Some(agent) = guarded.find(|agent| !agent.tasks.is_empty()) else { return Ok(()) };
+        let Some(agent) = guarded.find(|agent| has_tasks(view, agent)) else { return Ok(()) };
         let name = &agent.description.hostname;
         let volumes = agent.total.iter().filter(|own| own.volume_id().is_some()).count();
         let remedy = if agent.connection.is_connected() {
@@ -207,7 +211,7 @@ impl Driver for Retirement {
         let mut lost = self.losses(state, view)?;
         lost.extend(self.inspection(&self.agent_ids(view)).given_up(state, view));
         let mut effects: Vec<Effect> = lost.into_iter().map(Effect::DataLost).collect();
-        let kills = self.agents(view).iter().any(|agent| !agent.tasks.is_empty());
+        let kills = self.agents(view).iter().any(|agent| has_tasks(view, agent));
         effects.extend(kills.then_some(Effect::AllTasksKilled));
         effects.push(match self.host {
             RetiredHost::Agent(_) => Effect::AgentRemoved,

@@ -42,7 +42,7 @@ fn a_drain_announces_the_framework_and_waits_for_its_consent() {
     answer(&mut harness, framework, true);
     assert_eq!(waits_of(&harness, number), [Wait::Tasks(1)]);
     harness.host.world.update(framework, "t", TaskState::Killed, 2).expect("accepted");
-    harness.host.world.acknowledge(framework, "t", 2);
+    // A scheduler that has crashed acknowledges nothing.
     harness.pass_ms(2000);
     assert_eq!(verdict(&harness, number), Some(Verdict::Succeeded));
 }

@@ -180,14 +180,6 @@ impl Agent {
         self.drain.as_ref().is_some_and(Drain::runs)
     }
 
-    /// Returns whether the agent is draining and has become empty.
-    pub(crate) fn is_emptied(&self) -> bool {
-        self.is_draining()
-            && self.tasks.is_empty()
-            && self.operations.is_empty()
-            && self.lingering.is_empty()
-    }
-
     /// Returns the agent's machine.
     pub fn machine(&self) -> Machine {
         self.description.machine()

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::State;
 use crate::model::agent::Agent;
 use crate::model::effect::{Directive, Effect, FrameworkMessage};
+use crate::model::task::Task;
 use crate::types::connection::Connection;
 use crate::types::deadline::Deadline;
 use crate::types::id::{AgentId, EventNumber};
@@ -110,10 +111,25 @@ impl State {
         self.broadcast(&FrameworkMessage::Failed { agent, executor: None }, effects);
     }
 
-    /// Queues a draining agent for the transition to drained if it is now empty. Call after removing a task, an
-    /// operation or lingering resources.
+    /// Iterates over the tasks that a drain of an agent waits for. A terminal one counts until its update is acknowledged,
+    /// as in Mesos, unless it is a namespace's: no team may delay a drain by its absence.
+    pub fn tasks_holding<'a>(&'a self, agent: &'a Agent) -> impl Iterator<Item = &'a Arc<Task>> {
+        let tasks = agent.tasks.iter().filter_map(|key| self.tasks.get(key));
+        tasks.filter(|it| !it.state.is_terminal() || self.tenant_of(it.key.framework).is_none())
+    }
+
+    /// Returns whether an agent is draining and has become empty.
+    pub(crate) fn is_emptied(&self, agent: &Agent) -> bool {
+        agent.is_draining()
+            && agent.operations.is_empty()
+            && agent.lingering.is_empty()
+            && self.tasks_holding(agent).next().is_none()
+    }
+
+    /// Queues a draining agent for the transition to drained if it is now empty. Call after ending or removing a task,
+    /// an operation or lingering resources.
     pub(crate) fn note_emptied(&mut self, agent: AgentId) {
-        if self.agents.get(&agent).is_some_and(|agent| agent.is_emptied()) {
+        if self.agents.get(&agent).is_some_and(|agent| self.is_emptied(agent)) {
             self.emptied.insert(agent);
         }
     }

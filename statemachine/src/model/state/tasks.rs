@@ -85,6 +85,7 @@ impl State {
             let end = if is_lost { status.state } else { latest };
             *self.ended.entry((end, status.source, status.reason)).or_default() += 1;
             self.count_end(key.framework, end);
+            self.note_emptied(task.agent);
         }
         Some((task, has_changed))
     }

@@ -23,10 +23,9 @@ pub fn draining_waits(state: &State, view: View<'_>, agent: AgentId) -> Vec<Wait
     };
     let mut waits: Vec<Wait> = departures(state, view, agent.id).into_iter().map(wait).collect();
     waits.extend(turn_waits(state, view, agent.id));
-    let foreign = agent.tasks.iter().filter(|key| Some(key.framework) != state.framework);
-    let (ended, active): (Vec<_>, Vec<_>) = foreign
-        .filter_map(|key| view.cluster.tasks.get(key))
-        .partition(|task| task.state.is_terminal());
+    let holding = view.cluster.tasks_holding(agent);
+    let foreign = holding.filter(|task| Some(task.key.framework) != state.framework);
+    let (ended, active): (Vec<_>, Vec<_>) = foreign.partition(|task| task.state.is_terminal());
     let asked: Vec<_> =
         view.cluster.consents_on(agent.id).map(|(framework, _)| framework).collect();
     waits.extend(asked.iter().filter_map(|id| consent_wait(view.cluster, agent.id, *id)));
