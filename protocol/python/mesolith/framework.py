@@ -285,6 +285,8 @@ class Framework:
                     callbacks.offers(offers.copy())
                     for offer in offers:
                         self._send(*offer._answer())
+                    if (shortage := offers[-1]._shortage) and not self.active():
+                        self._warn(f"nothing runs: {shortage}, which the namespace's quota may limit")
             case "UPDATE":
                 info = body["status"]
                 if status := self._tasks.update(info):

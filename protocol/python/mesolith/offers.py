@@ -30,6 +30,8 @@ class Offer:
         self._tasks = tasks
         self._operations: list[Json] = []
         self._is_answered = False
+        # Why the last task did not fit.
+        self._shortage: str | None = None
 
     def free(self, name: str) -> float:
         """Returns the unused amount of a resource, such as `cpus`, that `launch` can use."""
@@ -37,7 +39,11 @@ class Offer:
 
     def fits(self, task: Task) -> bool:
         """Returns whether the unused resources suffice for a task."""
-        return all(self.free(name) >= round(needed, DECIMALS) for name, needed in task.scalars().items())
+        for name, needed in task.scalars().items():
+            if (free := self.free(name)) < round(needed, DECIMALS):
+                self._shortage = f"task '{task.name}' needs {name} {needed:g}, and {self.hostname} offers {free:g}"
+                return False
+        return True
 
     def launch(self, task: Task, *, again: bool = False) -> None:
         """Launches a task when `on_offers` returns. Only with `again` may a task of that name have ended before."""

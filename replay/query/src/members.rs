@@ -6,7 +6,7 @@ use task_usage::names::workload_of;
 
 use crate::request::{Error, Request};
 use crate::store::Store;
-use crate::why::TaskHistory;
+use crate::why::{Before, TaskHistory};
 
 /// Returns `None` for a client that may view everything.
 pub(crate) fn tenancy(store: &Store, request: &Request) -> Option<Tenancy> {
@@ -34,7 +34,9 @@ pub(crate) fn story(
             // Offers and the claimant of an eviction concern all namespaces. The last update explains the eviction too.
             let shared = ["its framework received offer", "Preempted by"];
             story.steps.retain(|step| !shared.iter().any(|it| step.what.starts_with(it)));
-            Ok(TaskHistory { before: None, ..story })
+            let totals =
+                |Before { offers, declined, .. }| Before { offers, declined, ..Before::default() };
+            Ok(TaskHistory { before: story.before.map(totals), ..story })
         }
         Err(error @ Error::Journal(_)) => Err(error),
         _ => Err(Error::NotFound(format!("unknown task '{asked}' in your namespaces"))),

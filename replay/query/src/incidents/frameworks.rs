@@ -97,7 +97,7 @@ fn failed_tasks(framework: &Framework) -> impl Iterator<Item = Draft> {
 fn refused_tasks(framework: &Framework) -> impl Iterator<Item = Draft> {
     framework.outcomes.iter().filter_map(move |outcome| {
         let Fate::TaskRefused(refused) = &outcome.what else { return None };
-        let status = Some(&refused.status).filter(|status| status.state == TaskState::Error)?;
+        let status = &refused.status;
         let mut draft = Draft::new(incident(framework, status.at.0), Category::Failure, 0);
         let message = status.message.as_deref().unwrap_or("invalid");
         draft.read_end(&refused.task, EndCause::Other, message);

@@ -1,11 +1,13 @@
 //! Finds the frameworks of namespaces whose scheduler stays disconnected, whose tasks keep failing, or that block a drain.
 
+use std::cmp::Reverse;
+
 use platform_state::conditions::Code;
 use protocol::v1::FrameworkInfo;
 use scheduler_core::View;
 use scheduler_core::operations::consent_wait;
-use statemachine::framework::Framework;
-use statemachine::{Connection, TaskState, Time};
+use statemachine::framework::{Fate, Framework};
+use statemachine::{Connection, Status, TaskState, Time};
 use task_usage::names::framework_workload;
 
 use super::findings::Findings;
@@ -28,6 +30,8 @@ pub(super) fn check(view: View<'_>, findings: &mut Findings) {
         let mut found = Vec::new();
         match (framework.connection, framework.disconnected_at) {
             (Connection::Connected(_), _) => {}
+            // A scheduler that has done its work exits.
+            _ if view.cluster.tasks_of(framework.id).next().is_none() => {}
             (Connection::Disconnected { .. }, Some(at))
                 if findings.has_passed(at.after_ms(RESTART_MS), view.now) =>
             {
@@ -60,11 +64,19 @@ pub(super) fn check(view: View<'_>, findings: &mut Findings) {
     }
 }
 
-/// Returns until when the latest failures are a problem, and the message of the last. Killed and lost tasks do not count.
+/// Returns until when the latest failures are a problem, and the message of the last. Refused tasks count, and killed and lost ones do not.
 fn failures(framework: &Framework, now: Time) -> Option<(Time, &str)> {
-    let ends = framework.completed.iter().rev().filter_map(|task| task.statuses.last());
-    let mut failed = ends
-        .take_while(|end| end.state != TaskState::Finished && end.at.after_ms(FAILURE_MS) > now)
+    let is_recent = |end: &&Status| end.at.after_ms(FAILURE_MS) > now;
+    let ends = framework.completed.iter().rev().filter_map(|task| Some(&**task.statuses.last()?));
+    let refusals = framework.outcomes.iter().rev().filter_map(|outcome| match &outcome.what {
+        Fate::TaskRefused(refused) => Some(&*refused.status),
+        _ => None,
+    });
+    let mut ends: Vec<_> =
+        ends.take_while(is_recent).chain(refusals.take_while(is_recent)).collect();
+    ends.sort_by_key(|end| Reverse(end.at));
+    let mut failed = (ends.into_iter())
+        .take_while(|end| end.state != TaskState::Finished)
         .filter(|end| matches!(end.state, TaskState::Failed | TaskState::Error));
     let (last, first) = (failed.next()?, failed.nth(FAILURES_MIN - 2)?);
     Some((first.at.after_ms(FAILURE_MS), last.message.as_deref().unwrap_or("no message")))
@@ -104,8 +116,12 @@ mod tests {
     #[test]
     fn a_scheduler_of_a_namespace_may_restart_but_not_stay_disconnected() {
         let mut harness = Harness::new(&[]);
-        for (role, is_namespace) in [("shop", true), ("spark", false)] {
+        for (role, is_namespace) in [("shop", true), ("spark", false), ("idle", true)] {
             let framework = subscribe(&mut harness, role, is_namespace);
+            if role != "idle" {
+                harness.host.world.agent("cpus:1;mem:64");
+                harness.host.world.run(framework, "cpus:1;mem:64");
+            }
             let session =
                 harness.host.world.state.frameworks[&framework].session().expect("connected");
             harness.host.world.must(Disconnect { framework, session });
@@ -130,6 +146,18 @@ mod tests {
         assert_eq!(current(&harness), [""; 0]);
         harness.host.world.pass_ms(1);
         assert_eq!(current(&harness), ["stop-blocked /shop/framework:dask in shop"]);
+    }
+
+    #[test]
+    fn refused_tasks_are_failures() {
+        let mut harness = Harness::new(&[]);
+        let framework = subscribe(&mut harness, "shop", true);
+        harness.host.world.agent("cpus:1;mem:64");
+        for number in 0..FAILURES_MIN {
+            assert_eq!(current(&harness), [""; 0]);
+            harness.host.world.launch(framework, &format!("t{number}"), "cpus:2;mem:64");
+        }
+        assert_eq!(current(&harness), ["framework-failing /shop/framework:dask in shop"]);
     }
 
     #[test]

@@ -12,6 +12,11 @@ impl Subscribe {
     pub fn target(&self, state: &State) -> Result<Option<FrameworkId>, Rejection> {
         let known = self.wire_id.as_ref().and_then(|id| state.framework_ids.get(id)).copied();
         let Some(name) = &self.description.name else { return Ok(known) };
+        if name.is_empty() {
+            return Err(Rejection::FrameworkInvalid(
+                "The framework of a namespace needs a name".into(),
+            ));
+        }
         let is_own = |it: &Framework| it.description.tenant == self.description.tenant;
         let named = state
             .frameworks
@@ -135,6 +140,7 @@ mod tests {
         );
         disconnect(&mut world, id);
         let renamed = ask(&mut world, ("shop", "other"), Some(&wire_id));
+        assert!(matches!(ask(&mut world, ("shop", ""), None), Err(Rejection::FrameworkInvalid(_))));
         assert!(matches!(renamed, Err(Rejection::FrameworkInvalid(_))));
         assert!(matches!(ask(&mut world, DASK, Some("own")), Err(Rejection::FrameworkInvalid(_))));
     }

@@ -117,7 +117,7 @@ pub(in crate::operations) fn check_named(
 
 fn remedy(data: &HostData) -> &'static str {
     match data {
-        HostData::Volume(_) => "move persistent volumes with `mesolith node drain`",
+        HostData::Volume(_) => "move the volumes of services with `mesolith node drain`",
         HostData::Copy { .. } => "check kept copies with `mesolith backup copies`",
         HostData::Results(_) => "save results with `mesolith job fetch`",
         HostData::Files(_) => "copy the files out of the service's containers",
