@@ -6,6 +6,7 @@ use prost::Message;
 use protocol::access::Rights;
 use protocol::v1::{CommandInfo, ExecutorInfo, FrameworkInfo, Label, Labels, TaskInfo};
 use scheduler_api::{Error, TaskAccess, authorize_task};
+use statemachine::cluster::{FeatureLevel, RaiseFeatureLevel};
 use statemachine::framework::{Teardown, Tenant};
 use statemachine::offer::Operation;
 use statemachine::task::ExecutorSpec;
@@ -60,6 +61,7 @@ fn member(namespace: &str, operates: bool, created_ms: u64) -> Permissions {
 
 fn world() -> (World, [FrameworkId; 3]) {
     let mut world = World::new();
+    world.must(RaiseFeatureLevel { level: FeatureLevel::LATEST });
     let all = [("shop", true), ("bank", true), ("spark", false)];
     let frameworks = all.map(|(owner, is_namespace)| run(&mut world, owner, is_namespace));
     (world, frameworks)

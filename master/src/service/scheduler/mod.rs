@@ -53,7 +53,7 @@ pub(crate) enum CallError {
     #[error("{} is not supported by this version", .0.as_str_name())]
     Unsupported(Type),
     #[error(
-        "Calls of frameworks {owner} exceed their rate limit and the queue is full; retry in {retry_after:?}"
+        "Calls of frameworks {owner} exceed their limit, which --rate-limits sets, and the queue is full; retry in {retry_after:?}"
     )]
     RateLimited { owner: String, retry_after: Duration },
     #[error(transparent)]
