@@ -12,6 +12,8 @@ pub(crate) struct Limits {
     pub(crate) ports: usize,
     /// The variables of one service. Admission limits its whole definition, but only after all are built and encoded.
     pub(crate) environment_bytes: usize,
+    /// The items of each list in a service other than its ports. The translation compares them with each other.
+    pub(crate) items: usize,
 }
 
 impl Limits {
@@ -22,6 +24,7 @@ impl Limits {
         services: usize::MAX,
         ports: usize::MAX,
         environment_bytes: usize::MAX,
+        items: usize::MAX,
     };
     /// For a text that a master translates. A namespace has at most 1,000 services, and a change 16 MiB.
     pub(crate) const TEXT: Self = Self {
@@ -30,6 +33,7 @@ impl Limits {
         services: 1000,
         ports: 4096,
         environment_bytes: 128 << 10,
+        items: 1000,
     };
 
     pub(crate) fn check_services(self, count: usize) -> Result<(), String> {

@@ -363,6 +363,9 @@ pub(crate) fn count_references(model: &Node, growth: &mut Growth) -> Result<()> 
                 "its environment exceeds {limit} KiB; move large values into `configs`"
             )));
         }
+        for (_, value) in service.entries().filter(|(key, _)| *key != "ports") {
+            growth.check_lists(value)?;
+        }
         let ids = 1 + service.entries_of("depends_on").count();
         growth.add(ids * name_bytes, &service.place)?;
         for section in SECTIONS {

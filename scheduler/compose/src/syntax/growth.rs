@@ -1,7 +1,7 @@
 //! Bounds the data that short references expand to, such as port ranges and files that many services share.
 
 use crate::limits::Limits;
-use crate::node::{Node, Place, Result};
+use crate::node::{Node, Place, Result, Value};
 use crate::yaml;
 
 /// The approximate memory that expansions have added to a project.
@@ -26,6 +26,18 @@ impl Growth {
             )));
         }
         Ok(())
+    }
+
+    /// Fails if a list in a value has too many items.
+    pub(crate) fn check_lists(&self, node: &Node) -> Result<()> {
+        match &node.value {
+            Value::List(items) if items.len() > self.limits.items => {
+                Err(node.error(format!("it has more than {} items", self.limits.items)))
+            }
+            Value::List(items) => items.iter().try_for_each(|item| self.check_lists(item)),
+            Value::Map(entries) => entries.values().try_for_each(|entry| self.check_lists(entry)),
+            Value::Null | Value::Plain(_) | Value::Text(_) => Ok(()),
+        }
     }
 
     /// Counts the expansion at `place`, and fails once the total exceeds the limit.

@@ -217,6 +217,15 @@ fn a_text_is_rejected_before_it_is_expanded() {
         .expect("it loads")
         .translate(&Target::default());
     assert!(errors.expect_err("too large")[0].message.contains("exceeds 128 KiB"));
+    let many = |item: fn(usize) -> String| (0..1001).map(item).collect::<Vec<_>>().join(", ");
+    for keys in [
+        format!("image: a, volumes: [{}]", many(|it| format!("/v{it}"))),
+        format!("image: a, x-mesolith: {{routes: [{}]}}", many(|it| format!("h{it}.test"))),
+    ] {
+        let project = Project::from_text(&services(1, &keys), Some("a".into()), "").expect("loads");
+        let errors = project.translate(&Target::default()).expect_err("too long");
+        assert!(errors[0].message.contains("more than 1000 items"), "{errors:?}");
+    }
     let full = services(1000, "image: a");
     Project::from_text(&full, Some("a".into()), "").expect("it loads");
     let merged = Project::from_text(
