@@ -4,7 +4,7 @@ use bytes::{Buf, BufMut, Bytes};
 use futures::stream::BoxStream;
 use prost::DecodeError;
 use protocol::rpc::{Channel, MAX_AGENT_MESSAGE_BYTES};
-use tonic::codec::{DecodeBuf, Decoder, EncodeBuf, Encoder};
+use tonic::codec::{BufferSettings, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::{Request, Response, Status, Streaming, client, server};
 
@@ -111,6 +111,10 @@ impl<T> Encoder for Codec<T> {
         buffer.put_slice(&message);
         Ok(())
     }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        small_buffers()
+    }
 }
 
 impl<T> Decoder for Codec<T> {
@@ -123,4 +127,13 @@ impl<T> Decoder for Codec<T> {
             .map(Some)
             .map_err(|error| Status::internal(format!("cannot decode a message: {error}")))
     }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        small_buffers()
+    }
+}
+
+/// The leader has four buffers for each agent. They grow on demand, and would each start with 8 KiB by default.
+fn small_buffers() -> BufferSettings {
+    BufferSettings::new(512, 32 << 10)
 }
