@@ -1,5 +1,6 @@
-//! Outgoing HTTP: one request per connection inside the cluster, and a pooling client for servers outside it.
+//! Outgoing HTTP: connections to peers inside the cluster, and a client for servers outside it.
 
+mod pool;
 mod retry;
 #[cfg(test)]
 mod tests;
@@ -7,6 +8,7 @@ pub mod tls;
 
 use std::io;
 use std::pin::Pin;
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Request, Response};
@@ -20,6 +22,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::ClientConfig;
 
+pub use self::pool::{Pool, PoolError};
 pub use self::retry::retry_after;
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
@@ -40,14 +43,26 @@ pub async fn connect(
     hostname: Option<&str>,
     connector: Option<&TlsConnector>,
 ) -> io::Result<Box<dyn Stream>> {
-    let Some(connector) = connector else { return Ok(Box::new(connect_tcp(address).await?)) };
-    let mut result = connect_tls(address, None, connector).await;
-    if hostname.is_some()
-        && result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::InvalidData)
-    {
-        result = connect_tls(address, hostname, connector).await;
-    }
-    Ok(Box::new(result?))
+    open(address, hostname, connector, None).await
+}
+
+/// Like [`connect`]. On Linux, the connection fails if sent bytes stay unacknowledged for `patience`.
+async fn open(
+    address: &str,
+    hostname: Option<&str>,
+    connector: Option<&TlsConnector>,
+    patience: Option<Duration>,
+) -> io::Result<Box<dyn Stream>> {
+    let stream: Box<dyn Stream> = match connector {
+        None => Box::new(open_tcp(address, patience).await?),
+        Some(connector) => Box::new(match open_tls(address, None, connector, patience).await {
+            Err(error) if hostname.is_some() && error.kind() == io::ErrorKind::InvalidData => {
+                open_tls(address, hostname, connector, patience).await?
+            }
+            result => result?,
+        }),
+    };
+    Ok(stream)
 }
 
 /// Connects to `host:port` with TLS. The certificate must be valid for `name`, or without one for the host.
@@ -56,13 +71,25 @@ pub async fn connect_tls(
     name: Option<&str>,
     connector: &TlsConnector,
 ) -> io::Result<TlsStream<TcpStream>> {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
-    let name = name.unwrap_or(host).to_owned().try_into().map_err(io::Error::other)?;
-    connector.connect(name, connect_tcp(address).await?).await
+    open_tls(address, name, connector, None).await
 }
 
-async fn connect_tcp(address: &str) -> io::Result<TcpStream> {
+async fn open_tls(
+    address: &str,
+    name: Option<&str>,
+    connector: &TlsConnector,
+    patience: Option<Duration>,
+) -> io::Result<TlsStream<TcpStream>> {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+    let name = name.unwrap_or(host).to_owned().try_into().map_err(io::Error::other)?;
+    connector.connect(name, open_tcp(address, patience).await?).await
+}
+
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables, reason = "the option is Linux's"))]
+async fn open_tcp(address: &str, patience: Option<Duration>) -> io::Result<TcpStream> {
     let stream = TcpStream::connect(address).await?;
+    #[cfg(target_os = "linux")]
+    socket2::SockRef::from(&stream).set_tcp_user_timeout(patience)?;
     // Keystrokes and small forwarded packets must not be delayed.
     stream.set_nodelay(true).map(|()| stream)
 }

@@ -136,7 +136,7 @@ impl Row for Usage {
 
 impl Status {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
-        let report = block_on(report(self.masters.leader()));
+        let report = block_on(Box::pin(report(self.masters.leader())));
         if report.as_ref().is_err_and(has_no_leader) && !self.json.is_set {
             block_on(print_without_leader(self.masters.leader()))?;
         }
@@ -177,32 +177,35 @@ async fn report(masters: Leader) -> anyhow::Result<Report> {
     let (leader, StateSummary { cluster }) = masters.get_json("/state-summary").await?;
     // Followers serve their own metrics instead of redirecting.
     let only = std::slice::from_ref(&leader);
-    let (_, metrics): (_, BTreeMap<String, f64>) =
-        Leader::among(only).get_json("/metrics/snapshot").await?;
+    let direct = Leader::among(only);
+    let (metrics, quorum, unhealthy_tasks, undefined, takeover, conditions) = tokio::join!(
+        direct.get_json("/metrics/snapshot"),
+        quorum::best(only),
+        count_unhealthy_tasks(&direct),
+        // The principal may lack the permission.
+        direct.call(routes::UNDEFINED),
+        direct.takeover(),
+        conditions::current(&direct),
+    );
+    let (_, metrics): (_, BTreeMap<String, f64>) = metrics?;
     let metric =
         |of: &str, what: &str| metrics.get(&format!("master/{of}_{what}")).copied().unwrap_or(0.0);
     let counts = |of, states: &[&'static str]| {
         states.iter().map(|&it| (it, metric(of, it) as u64)).collect()
     };
     let usage = |name| Usage { name, used: metric(name, "used"), total: metric(name, "total") };
-    let masters = quorum::best(only).await.ok().map(|status| {
+    let masters = quorum.ok().map(|status| {
         let lost = status.members.iter().filter(|it| it.unreachable_ms > Some(0)).count() as u64;
         Counts::from([("reachable", status.members.len() as u64 - lost), ("unreachable", lost)])
     });
-    let unhealthy_tasks = count_unhealthy_tasks(&Leader::among(only)).await;
     let mut unhealthy_agents = Vec::new();
     if metric("slaves", "unhealthy") > 0.0 {
-        let (_, UnhealthyAgents { agents }) =
-            Leader::among(only).get_json("/unhealthy-agents").await?;
+        let (_, UnhealthyAgents { agents }) = direct.get_json("/unhealthy-agents").await?;
         unhealthy_agents = agents;
     }
-    // The principal may lack the permission.
-    let undefined = Leader::among(only).call(routes::UNDEFINED).await;
     let mut agents: Counts = counts("slaves", &["active", "awaited", "inactive", "unreachable"]);
     // The metric counts an agent as active before it has registered with a new leader.
     agents.insert("active", agents["active"].saturating_sub(agents["awaited"]));
-    let takeover = Leader::among(only).takeover().await.ok();
-    let conditions = conditions::current(&Leader::among(only)).await;
     let conditions_error =
         conditions.as_ref().err().map(|error| format!("cannot read the conditions: {error:#}"));
     let conditions = conditions.unwrap_or_default();
@@ -212,7 +215,7 @@ async fn report(masters: Leader) -> anyhow::Result<Report> {
         problems: conditions.iter().filter_map(Problem::of).collect(),
         conditions,
         conditions_error,
-        takeover,
+        takeover: takeover.ok(),
         cluster,
         leader,
         masters,

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use compose::Names;
+use futures::{StreamExt, TryStreamExt, stream};
 use routes::types::{Failure, Job, Service, ServiceSummary};
 use scheduler_core::template::Template;
 use serde::Serialize;
@@ -18,6 +19,9 @@ use crate::client::{Leader, ServiceError};
 use crate::table::{Row, or_dash};
 use crate::verbs::logs::{Layout, LineFlags, Listed, POLL_INTERVAL, Reader};
 use crate::verbs::{definitions, job};
+
+/// Each of them needs a connection.
+const CONCURRENT_READS_MAX: usize = 32;
 
 /// List the project's services and jobs
 #[derive(Debug, Args)]
@@ -75,17 +79,22 @@ pub(super) async fn details(
     leader: &Leader,
     deployed: &Deployed,
 ) -> anyhow::Result<(Vec<Service>, Vec<Job>)> {
-    let (mut services, mut jobs) = (Vec::new(), Vec::new());
-    for it in &deployed.services {
+    let services = deployed.services.iter().map(|it| async {
         match leader.call(routes::SERVICE.at(&it.id)).await {
-            Err(error) if ServiceError::is_not_found(&error) => {}
-            found => services.push(found?),
+            Err(error) if ServiceError::is_not_found(&error) => Ok(None),
+            found => found.map(Some),
         }
-    }
-    for it in &deployed.jobs {
-        jobs.extend(job::find_if_any(leader, &it.name).await?);
-    }
-    Ok((services, jobs))
+    });
+    let jobs = deployed.jobs.iter().map(|it| job::find_if_any(leader, &it.name));
+    tokio::try_join!(existing(services), existing(jobs))
+}
+
+/// Runs reads at the same time, and returns their results in order.
+async fn existing<T>(
+    reads: impl Iterator<Item: Future<Output = anyhow::Result<Option<T>>>>,
+) -> anyhow::Result<Vec<T>> {
+    let found: Vec<_> = stream::iter(reads).buffered(CONCURRENT_READS_MAX).try_collect().await?;
+    Ok(found.into_iter().flatten().collect())
 }
 
 fn ports(template: &Template) -> Vec<String> {

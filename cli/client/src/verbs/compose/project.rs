@@ -121,10 +121,10 @@ impl Deployed {
     ) -> anyhow::Result<Self> {
         let group = names.group();
         let job_prefix = group.trim_start_matches('/').replace('/', ".");
-        let listing = routes::SERVICES.query("prefix", &group);
-        let Services { mut services } = leader.call(listing).await?;
-        let listing = routes::JOBS.query("prefix", &job_prefix);
-        let Jobs { mut jobs } = leader.call(listing).await?;
+        let (Services { mut services }, Jobs { mut jobs }) = tokio::try_join!(
+            Box::pin(leader.call(routes::SERVICES.query("prefix", &group))),
+            Box::pin(leader.call(routes::JOBS.query("prefix", &job_prefix))),
+        )?;
         services.retain(|it| names.of_service(&it.id).is_some());
         jobs.retain(|it| names.of_job(&it.name).is_some());
         Ok(Self { names, services, jobs, declared })

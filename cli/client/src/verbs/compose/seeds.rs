@@ -22,20 +22,22 @@ type Tree = BTreeMap<String, File>;
 
 /// Reads the volumes and the deployed mounts of a project.
 pub(super) async fn read_existing(leader: &Leader, names: Names) -> anyhow::Result<Existing> {
-    let Volumes { volumes, .. } = leader.call(routes::VOLUMES).await?;
+    let (Volumes { volumes, .. }, network, mut deployed, records) = tokio::try_join!(
+        leader.call(routes::VOLUMES),
+        leader.call(routes::NETWORK.query("brief", &true)),
+        Deployed::read(leader, names.clone(), None),
+        Records::read(leader, &names),
+    )?;
     let mut existing = Existing::of_volumes(&volumes, &names.group());
-    let network = leader.call(routes::NETWORK.query("brief", &true)).await?;
     existing.sends_plaintext = network.is_encryption_on != Some(true);
-    let mut deployed = Deployed::read(leader, names, None).await?;
     deployed.services.retain(|it| it.state != ServiceState::Removing);
     let (services, jobs) = details(leader, &deployed).await?;
-    let records = Records::read(leader, &deployed.names).await?.current;
     for it in services {
         let hosts = it.instances.iter().map(|instance| instance.host.as_str());
         existing.homes.extend(Home::of(&it.summary.id, (&it.template, &it.spec.lifecycle), hosts));
         existing.add(&it.summary.id, &it.template, it.instances.first().map(|it| it.host.as_str()));
     }
-    existing.add_removed(&deployed.names, records, &volumes);
+    existing.add_removed(&names, records.current, &volumes);
     for it in jobs {
         existing.add(&it.summary.name, &it.template, None);
     }
