@@ -75,10 +75,14 @@ def populate(site: Site) -> dict[str, str]:
 def run_framework(caller: Caller) -> None:
     """Leaves a framework with one running task and without offers."""
     framework = Framework(caller, FRAMEWORK)
-    wait("offers of both agents", lambda: len({it["agent_id"]["value"] for it in framework.offers}) == 2)
+
+    def cpus(offer: dict) -> float:
+        return sum(it["scalar"]["value"] for it in offer["resources"] if it["name"] == "cpus")
+
+    # A second agent is too small for a task.
+    wait("an offer with room", lambda: any(cpus(it) >= 0.1 for it in framework.offers))
     framework.send("SUPPRESS")
-    # The second agent is too small for a task.
-    framework.offers.sort(key=lambda offer: -sum(it["scalar"]["value"] for it in offer["resources"] if it["name"] == "cpus"))
+    framework.offers.sort(key=cpus, reverse=True)
     labels = {"labels": [{"key": FRAMEWORK, "value": FRAMEWORK}]}
     framework.launch(task_info(FRAMEWORK, f"echo {FRAMEWORK}; exec sleep 1000", labels=labels))
     framework.reach(FRAMEWORK, "TASK_RUNNING")
