@@ -60,8 +60,9 @@ class Relay:
 
 
 def measure(site: Site, relay: Relay, client: str, command: str, project: Path) -> str:
-    variables = {"MESOLITH_MASTER": f"{site.host.ip}:{RELAY_PORT}", "LIBPROCESS_SSL_CA_FILE": str(site.ca), "MESOLITH_TOKEN": site.bob.token}
-    environment = site.hosts.environment | variables | {"XDG_CONFIG_HOME": str(project), "MESOLITH_NAMESPACE": "blog"}
+    variables = {"MESOLITH_MASTER": f"{site.host.ip}:{RELAY_PORT}", "LIBPROCESS_SSL_CA_FILE": str(site.ca)}
+    variables |= {"MESOLITH_TOKEN": site.bob.token, "XDG_CONFIG_HOME": str(project), "MESOLITH_NAMESPACE": "blog"}
+    environment = site.hosts.environment | variables
     seconds = []
     for delay in (0, ROUND_TRIP_SECONDS):
         relay.delay, relay.connections, began = delay, 0, time.monotonic()

@@ -150,10 +150,11 @@ fn a_maximum_grace_period_and_drain_agent_override_a_refusal() {
 fn the_wait_ends_with_the_last_task() {
     let mut world = World::at_latest_level();
     world.agent("cpus:4;mem:4096");
-    // The task of the second framework keeps the drain from ending.
-    for framework in [world.tenant("shop"), world.framework(&["a"])] {
-        world.run(framework, "cpus:1;mem:64");
-    }
+    world.tenant("shop");
+    world.run(TENANT, "cpus:1;mem:64");
+    // This task keeps the drain from ending.
+    let other = world.framework(&["a"]);
+    world.run(other, "cpus:1;mem:64");
     world.must(DrainWithConsent(PLAIN));
     answer(&mut world, false);
     world.must(Kill { framework: TENANT, task: "t".into(), agent: None, policy: Bytes::new() });
