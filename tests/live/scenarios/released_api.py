@@ -31,6 +31,7 @@ READ_RETRIES = 30
 MALFORMED_BODY = re.compile(r"^(cannot parse the request|invalid body|Invalid settings):")
 WRONG_METHOD = ("PATCH /api/auth/", "PATCH /api/tasks/", "PATCH /api/volumes/", "PATCH /nodes/")
 UNKNOWN_ROUTE = "GET /api/auth/unknown"
+MEMBERS_CALL = "POST /ui/api/call "
 INFERRED_CAUSES = "GET /ui/api/incidents"
 
 
@@ -61,6 +62,8 @@ def with_changes(request: str, recorded: dict) -> dict:
         return recorded | {"status": 405, "error": "any"}
     if request == UNKNOWN_ROUTE:
         return recorded | {"error": "404 Not Found."}
+    if request.startswith(MEMBERS_CALL) and recorded["status"] == 403:
+        return {"status": 200}
     if request == INFERRED_CAUSES:
         return json.loads(json.dumps(recorded).replace('"consequences":', '"concurrent":'))
     if isinstance(recorded.get("error"), str):

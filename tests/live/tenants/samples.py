@@ -219,7 +219,6 @@ admin    GET    /entry?index=1
 viewer   GET    /why?$ids
 admin    GET    /why-not?framework_id=$framework
 operator POST   /kill?$ids {}
-admin    POST   /call {"type": "GET_STATE"}
 """
 
 OTHERS = """
@@ -364,6 +363,7 @@ admin    POST   /nodes/tokens/revoke {"id": "a"}
 admin    POST   /nodes/rotate-ca {}
 """
 
+OPERATOR_PATHS = ("/api/v1", "/ui/api/call")
 # The calls of the operator API that members may make, with their messages.
 MEMBER_CALLS = """GET_HEALTH GET_VERSION GET_METRICS GET_LOGGING_LEVEL GET_STATE GET_AGENTS GET_FRAMEWORKS GET_EXECUTORS
 GET_OPERATIONS GET_TASKS GET_ROLES GET_WEIGHTS GET_MASTER GET_QUOTA GET_MAINTENANCE_STATUS GET_MAINTENANCE_SCHEDULE SUBSCRIBE"""
@@ -473,7 +473,7 @@ def master() -> list[list[str]]:
         # A sample has requested that release, so it does not exist at the past moment.
         *at("$index", [it for it in ui if not it[2].endswith("/site@1")]),
         *rows(OTHERS),
-        *(["member", "POST", "/api/v1", call(it, "")] for it in MEMBER_CALLS.split()),
-        *(["admin", "POST", "/api/v1", call(*it)] for it in ADMIN_CALLS.items()),
+        *(["member", "POST", path, call(it, "")] for path in OPERATOR_PATHS for it in MEMBER_CALLS.split()),
+        *(["admin", "POST", path, call(*it)] for path in OPERATOR_PATHS for it in ADMIN_CALLS.items()),
         *(["admin", "POST", "/api/v1/scheduler", scheduler.format(it, it.lower(), body or "null")] for it, body in SCHEDULER_CALLS.items()),
     ]
