@@ -36,7 +36,7 @@ pub(crate) fn check(
     }
 }
 
-/// Checks that a principal may start a template in a namespace. An ACL for the namespace's role gives nobody its identity.
+/// Checks that a principal may start a template in a namespace. An ACL for the namespace's role does not grant its identity.
 pub(crate) fn authorize(
     rights: &Rights,
     namespace: &str,

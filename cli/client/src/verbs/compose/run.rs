@@ -19,6 +19,7 @@ use crate::client::Leader;
 use crate::exit;
 use crate::interrupt::Interrupts;
 use crate::say::say;
+use crate::verbs::job;
 use crate::verbs::task_console::{Console, Ends};
 use crate::verbs::task_exec::inherited_variable;
 
@@ -168,9 +169,7 @@ impl Run {
         stack.announce_logins();
         if self.detach {
             let started = leader.call(routes::START_RUN.at(&id).with(&StartRun::default())).await?;
-            if let Some(cause) = &started.unsatisfiable {
-                say(&format!("warning: {id}: {cause}"));
-            }
+            job::warn_if_unsatisfiable(&id, &started);
             writeln!(io::stdout(), "{id}")?;
             return Ok(ExitCode::SUCCESS);
         }

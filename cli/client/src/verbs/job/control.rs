@@ -158,6 +158,12 @@ async fn start(
     attend(leader, name, leader.call(request).await?, detach).await
 }
 
+pub(crate) fn warn_if_unsatisfiable(name: &str, started: &StartedRun) {
+    if let Some(cause) = &started.unsatisfiable {
+        crate::say::say(&format!("warning: {name}: {cause}"));
+    }
+}
+
 /// Prints the number of a new run if it is detached, and otherwise follows it with its output.
 pub(super) async fn attend(
     leader: &Leader,
@@ -165,9 +171,7 @@ pub(super) async fn attend(
     started: StartedRun,
     detach: bool,
 ) -> anyhow::Result<ExitCode> {
-    if let Some(cause) = &started.unsatisfiable {
-        crate::say::say(&format!("warning: {name}: {cause}"));
-    }
+    warn_if_unsatisfiable(name, &started);
     if detach {
         writeln!(io::stdout(), "{}", started.run)?;
         return Ok(ExitCode::SUCCESS);

@@ -20,6 +20,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::{Args, Subcommand};
 
+pub(super) use self::control::warn_if_unsatisfiable;
 pub(super) use self::logs::task_ids;
 pub(super) use self::target::find_if_any;
 pub(super) use self::usage::describe_usage;
