@@ -90,7 +90,7 @@ struct Documented {
 
 /// Returns all metrics in the documentation's table.
 fn documented() -> Vec<Documented> {
-    let rows = include_str!("../../docs/reference/metrics.md")
+    let rows = include_str!("../../docs/reference/observability/metrics.md")
         .lines()
         .take_while(|row| *row != "## Agent metrics");
     let cells = rows.filter_map(|row| row.strip_prefix("| `"));
@@ -164,7 +164,7 @@ async fn metrics_have_mesos_names_and_are_documented() {
     for name in found.keys().filter(|name| !timed(name)) {
         assert!(
             documented.iter().any(|it| matches_pattern(it.name, name)),
-            "{name} is not in docs/reference/metrics.md"
+            "{name} is not in docs/reference/observability/metrics.md"
         );
     }
     // These exist only for a task outcome that has occurred, a problem, a route or backups.

@@ -1,4 +1,4 @@
-# Installs, reconfigures or upgrades a cluster. See docs/operate/ansible.md.
+# Installs, reconfigures or upgrades a cluster. See docs/reference/cluster/ansible.md.
 - name: Mesolith cluster
   hosts: mesolith_masters:mesolith_agents
   become: true

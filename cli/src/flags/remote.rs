@@ -237,7 +237,7 @@ fn check_configuration(
 
 fn not_built_in(name: &str) -> String {
     format!(
-        "'{name}' is not built in, and C++ modules cannot be loaded (see docs/frameworks/modules.md)"
+        "'{name}' is not built in, and C++ modules cannot be loaded (see docs/reference/frameworks/modules.md)"
     )
 }
 

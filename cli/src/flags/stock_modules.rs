@@ -61,7 +61,7 @@ pub(super) fn translate(settings: &mut Settings<'_>) {
             settings.problem(
                 name,
                 "cannot load a C++ library built for Apache Mesos; remove it from the manifest, or \
-                 set `file` to an executable that serves the module API (see docs/frameworks/modules.md)",
+                 set `file` to an executable that serves the module API (see docs/reference/frameworks/modules.md)",
             );
         }
     }

@@ -13,7 +13,7 @@ const PREAMBLE: &str = "\
 # Command and flag reference
 
 Generated from the code by `cargo mesolith reference > docs/reference/flags.md`; do not edit.
-[Configuration](../operate/configuration.md) describes the flag syntax.
+[Configuration](cluster/configuration.md) describes the flag syntax.
 ";
 
 /// Longer lists of possible values are left to `--help`.

@@ -1,7 +1,7 @@
 //! Modules: separate processes that extend a master or agent through gRPC on a Unix socket.
 //!
 //! [`Modules::start`] reads the manifests and supervises one process per module. [`Modules::select`] returns the
-//! [`Module`] that a flag names, which is then called with the methods in [`api`]. See `docs/frameworks/modules.md`.
+//! [`Module`] that a flag names, which is then called with the methods in [`api`]. See `docs/reference/frameworks/modules.md`.
 
 mod auth;
 mod client;

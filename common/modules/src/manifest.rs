@@ -164,7 +164,7 @@ fn executable(library: &Library, base: &Path) -> Result<PathBuf, String> {
     if let Some(name) = library.native_name() {
         return Err(format!(
             "{name} is a C++ library built for Apache Mesos, which Mesolith cannot load; \
-             set `file` to an executable that serves the module API (see docs/frameworks/modules.md)"
+             set `file` to an executable that serves the module API (see docs/reference/frameworks/modules.md)"
         ));
     }
     let file = library.file.as_ref().ok_or("missing field `file`")?;

@@ -1,4 +1,4 @@
-# A Snakemake profile that runs each rule as a Mesolith job. See docs/services/runs.md.
+# A Snakemake profile that runs each rule as a Mesolith job. See docs/reference/jobs/runs.md.
 executor: cluster-generic
 cluster-generic-submit-cmd: mesolith-submit {rule} {threads} {resources.mem_mb}
 cluster-generic-status-cmd: mesolith-status

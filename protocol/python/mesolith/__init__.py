@@ -1,4 +1,4 @@
-"""Runs the scheduler of a Mesolith framework. The manual's page is docs/frameworks/python.md."""
+"""Runs the scheduler of a Mesolith framework. The manual's page is docs/reference/frameworks/python.md."""
 
 from .cluster import Cluster
 from .errors import Error

@@ -7,7 +7,7 @@ from guest import ADDRESS, AGENT, MASTER, Guest, wait
 from testbed import Testbed, active_agent
 from workloads import DOCKER_FLAGS, Service, launch_web_server, wait_for_page
 
-# The rules of docs/containers/networking.md.
+# The rules of docs/reference/containers/networking.md.
 FORWARD_RULES = ["iifname mesolith0", "oifname mesolith0 ct state established,related", "oifname mesolith0 ct status dnat"]
 # As on any Debian host, the host's own name resolves to a loopback address.
 LOOPBACK_MASTER = f"node1:{MASTER}"

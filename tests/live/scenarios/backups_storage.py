@@ -16,7 +16,7 @@ from managed import GATEWAY, Hosts
 
 from .backups_repository import overview, serve
 
-MANUAL = Path(__file__).parents[3] / "docs/operate/repository.md"
+MANUAL = Path(__file__).parents[3] / "docs/reference/data/repository.md"
 LOGIN = {"RESTIC_REST_USERNAME": "user", "RESTIC_REST_PASSWORD": "secret"}
 
 

@@ -1,4 +1,4 @@
-"""Kills the leader under a client that knows one address, using the recipes of docs/operate/cluster.md as printed."""
+"""Kills the leader under a client that knows one address, using the recipes of docs/reference/cluster/masters.md as printed."""
 
 import re
 import shutil
@@ -11,7 +11,7 @@ from unittest import SkipTest
 from client import Client
 from cluster import Cluster, free_ports
 
-GUIDE = Path(__file__).parents[3] / "docs/operate/cluster.md"
+GUIDE = Path(__file__).parents[3] / "docs/reference/cluster/masters.md"
 
 
 def run(mesolith, rng):

@@ -20,7 +20,8 @@ TOOLS |= {"restic": "restic", "rsync": "rsync", "redis-server": "redis-server", 
 # The reference pages whose examples use the HTTP API.
 # These have no transcript, because other scenarios run their examples.
 OWN_SCENARIOS = {"data-systems"}
-API_PAGES = ["reference/http-api", "audit/web-ui", "services/api", "services/workloads-api", "operate/monitoring"]
+API_PAGES = [f"reference/{it}" for it in ("api/README", "observability/web-ui", "api/marathon", "api/workloads",
+                                          "observability/monitoring")]
 # Unlike Docker Hub's Redis, Debian's rejects other hosts by default.
 REDIS = {"Entrypoint": ["sh", "-c", 'exec "$@" $([ $1 != redis-server ] || echo --protected-mode no)', "-"], "WorkingDir": "/data"}
 STAND_INS = {"busybox": ([], {}), "redis:7": (["/usr/bin/redis-server", "/usr/bin/redis-cli"], REDIS)}

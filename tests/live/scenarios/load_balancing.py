@@ -16,7 +16,7 @@ from cluster import free_ports
 from daemons import cli, wait
 from jvm import CACHE
 
-MANUAL = Path(__file__).parents[3] / "docs/services/load-balancing.md"
+MANUAL = Path(__file__).parents[3] / "docs/reference/network/load-balancing.md"
 LABELS = {"traefik.enable": "true", "traefik.http.routers.web.rule": "PathPrefix(`/`)"}
 
 

@@ -97,7 +97,7 @@ def check_what_if(mesolith: str, journal: str) -> None:
         assert result.returncode == 0, result.stderr
         return json.loads(result.stdout)["would_have"]["waits"]["launched"]
 
-    tutorial = (EXAMPLES.parents[1] / "frameworks/writing-modules.md").read_text()
+    tutorial = (EXAMPLES.parents[1] / "reference/frameworks/writing-modules.md").read_text()
     shutil.copy(EXAMPLES / "mesolith_module.py", directory)
     for language, file in (("python", "fifo.py"), ("json", "modules.json")):
         (directory / file).write_text(tutorial.split(f"```{language}\n")[1].split("```")[0])

@@ -1,4 +1,4 @@
-"""Runs the scheduler of docs/frameworks/scheduler-api.md as printed, against a follower."""
+"""Runs the scheduler of docs/reference/frameworks/scheduler-api.md as printed, against a follower."""
 
 import random
 import subprocess
@@ -7,7 +7,7 @@ from pathlib import Path
 
 from cluster import Cluster
 
-GUIDE = Path(__file__).parents[3] / "docs/frameworks/scheduler-api.md"
+GUIDE = Path(__file__).parents[3] / "docs/reference/frameworks/scheduler-api.md"
 
 
 def run(mesolith: str, rng: random.Random) -> None:

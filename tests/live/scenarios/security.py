@@ -1,4 +1,4 @@
-"""Follows docs/operate/security.md, rotates its CA, credentials and ACLs with SIGHUP, and checks that passwords are masked."""
+"""Follows docs/reference/access/security.md, rotates its CA, credentials and ACLs with SIGHUP, and checks that passwords are masked."""
 
 import base64
 import http.client
@@ -13,7 +13,7 @@ from pathlib import Path
 from cluster import free_ports
 from daemons import TIMEOUT, request, start, wait, workspace
 
-MANUAL = Path(__file__).parents[3] / "docs/operate/security.md"
+MANUAL = Path(__file__).parents[3] / "docs/reference/access/security.md"
 
 
 class SecureCluster:

@@ -12,7 +12,7 @@ from builtin import http
 from cluster import free_ports
 from daemons import cli, get, start, wait, workspace
 
-MANUAL = Path(__file__).parents[3] / "docs/operate/teams.md"
+MANUAL = Path(__file__).parents[3] / "docs/reference/access/README.md"
 USERS = {"shop": "www-data", "blog": "news"}
 PRINCIPALS = ("ops", "agent", "carol", *USERS)
 REALMS = ("--authenticate-http-readonly", "--authenticate-http-readwrite")

@@ -1,4 +1,4 @@
-"""Follows docs/frameworks/tutorial.md as printed, as a member of a cluster from `init`."""
+"""Follows docs/tutorials/framework.md as printed, as a member of a cluster from `init`."""
 
 import random
 import subprocess
@@ -11,7 +11,7 @@ from shop.images import save_all
 from systems.images import build, cached
 from systems.python import PYTHON
 
-PAGE = "docs/frameworks/tutorial.md"
+PAGE = "docs/tutorials/framework.md"
 LINES_MAX = 39
 
 

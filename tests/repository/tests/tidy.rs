@@ -95,7 +95,7 @@ fn is_top(name: &str) -> bool {
 fn documents_name_only_what_exists() {
     let mut missing = Vec::new();
     // Metric names look like paths, and have their own test.
-    let metrics = lines(&root().join("docs/reference/metrics.md")).join("\n");
+    let metrics = lines(&root().join("docs/reference/observability/metrics.md")).join("\n");
     let exists = |path: &&str| root().join(path).exists() || metrics.contains(&format!("`{path}`"));
     for document in &documents() {
         for (number, line) in lines(document).iter().enumerate() {

@@ -1,4 +1,4 @@
-//! Collects the master's metrics, which are listed in `docs/reference/metrics.md`. Those derived from
+//! Collects the master's metrics, which are listed in `docs/reference/observability/metrics.md`. Those derived from
 //! replicated state survive failover; the others are per process.
 
 mod backups;

@@ -180,7 +180,7 @@ impl Code {
         Self::ALL.iter().find(|code| code.name == name).copied()
     }
 
-    /// Iterates over the codes of conditions, which `docs/operate/conditions.md` describes.
+    /// Iterates over the codes of conditions, which `docs/reference/observability/README.md` describes.
     pub fn of_conditions() -> impl Iterator<Item = Self> {
         Self::ALL
             .iter()

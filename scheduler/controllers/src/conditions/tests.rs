@@ -262,11 +262,11 @@ fn a_set_on_one_host_has_a_condition_only_if_another_host_could_take_a_member() 
 
 #[test]
 fn the_manual_lists_every_code() {
-    let page = include_str!("../../../../docs/operate/conditions.md");
+    let page = include_str!("../../../../docs/reference/observability/README.md");
     for Code { name, kind, .. } in Code::of_conditions() {
         assert!(page.contains(&format!("| `{name}` | {kind} |")), "{name}");
     }
-    let page = include_str!("../../../../docs/services/workloads-api.md");
+    let page = include_str!("../../../../docs/reference/api/workloads.md");
     for Code { name, .. } in Code::ALL.iter().filter(|code| code.source == Source::Plan) {
         assert!(page.contains(&format!("| `{name}` |")), "{name}");
     }

@@ -1,4 +1,4 @@
-//! The intended differences from Caddy. Each is a row of the table in `docs/services/ingress.md`.
+//! The intended differences from Caddy. Each is a row of the table in `docs/reference/network/ingress.md`.
 
 use super::generate::Case;
 use super::message::{Fields, Message};

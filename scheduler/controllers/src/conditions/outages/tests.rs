@@ -457,7 +457,7 @@ fn late_backups_are_one_warning() {
 
 #[test]
 fn the_manual_lists_the_severity_of_every_reported_code() {
-    let page = include_str!("../../../../../docs/services/webhooks.md");
+    let page = include_str!("../../../../../docs/reference/observability/webhooks.md");
     for code in Code::of_conditions().filter(|code| code.title("").is_some()) {
         let label = if code.is_risk() { "risk" } else { code.severity.as_str() };
         let row = page.lines().find(|it| it.starts_with(&format!("| {label} |")));

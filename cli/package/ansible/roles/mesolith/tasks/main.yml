@@ -25,7 +25,7 @@
 
     - name: Leave a cluster with its own certificates alone
       ansible.builtin.fail:
-        msg: This host has its own certificate in /etc/mesolith, so it is no node of a managed cluster; see docs/operate/ansible.md.
+        msg: This host has its own certificate in /etc/mesolith, so it is no node of a managed cluster; see docs/reference/cluster/ansible.md.
       when: _mesolith_foreign.stat.exists
 
     - name: Check that the upgrade spans one release
