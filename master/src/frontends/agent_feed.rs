@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use agent_channel::rpc::{TOKEN_HEADER, feed_server};
 use agent_channel::{Reports, Update, codec};
@@ -12,16 +11,13 @@ use futures::Stream;
 use network::feed::View;
 use network::model::Probe;
 use statemachine::{AgentId, Session};
-use tokio::sync::watch;
+use tokio::sync::{Notify, oneshot, watch};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::agent_health;
 use super::transport::GrpcUpload;
-use crate::service::feed::{Assignments, LeaseOrders, Published};
+use crate::service::feed::Published;
 use crate::service::master::Master;
-
-/// How often an idle feed checks that its session is open.
-const SESSION_INTERVAL: Duration = Duration::from_secs(2);
 
 type Messages = Pin<Box<dyn Stream<Item = Result<Vec<u8>, Status>> + Send>>;
 
@@ -43,28 +39,27 @@ fn open(
     let token = request.metadata().get(TOKEN_HEADER).and_then(|it| it.to_str().ok());
     let session = token.and_then(agent_health::verify);
     let session = session.ok_or_else(|| Status::permission_denied("invalid feed token"))?;
-    let agent = master.streams.agent(session);
-    let agent = agent.ok_or_else(|| Status::unavailable("the agent is not registered"))?;
+    let attached = master.streams.attach_feed(session);
+    let (agent, session_end) =
+        attached.ok_or_else(|| Status::unavailable("the agent is not registered"))?;
     let mut published = master.feed.published.subscribe();
     published.mark_changed();
-    let (number, reports) = (master.feed.open(agent), request.into_inner());
-    let assignments = master.feed.assignments.subscribe();
+    let ((number, new_orders), reports) = (master.feed.open(agent), request.into_inner());
     let probes = master.feed.probes.subscribe();
-    let leases = master.feed.leases.subscribe();
-    let feed = OpenFeed {
+    let feed = Box::new(OpenFeed {
         master,
         session,
         agent,
         number,
         reports,
         published,
-        assignments,
         probes,
-        leases,
+        new_orders,
+        session_end,
         orders: None,
         lease_orders: None,
         sent: None,
-    };
+    });
     let messages = futures::stream::unfold(feed, |mut feed| async move {
         let message = codec::encode_update(feed.next().await?);
         Some((Ok(message), feed))
@@ -79,9 +74,9 @@ struct OpenFeed {
     number: u64,
     reports: Streaming<Reports>,
     published: watch::Receiver<Published>,
-    assignments: watch::Receiver<Arc<Assignments>>,
     probes: watch::Receiver<BTreeMap<String, Probe>>,
-    leases: watch::Receiver<Arc<LeaseOrders>>,
+    new_orders: Arc<Notify>,
+    session_end: oneshot::Receiver<()>,
     /// The orders that were sent last.
     orders: Option<Orders>,
     lease_orders: Option<task_lease::Orders>,
@@ -90,13 +85,13 @@ struct OpenFeed {
 
 impl OpenFeed {
     fn current_orders(&self) -> Option<Orders> {
-        let all = self.assignments.borrow();
+        let all = self.master.feed.assignments();
         (all.term == self.session.0 >> 32)
             .then(|| all.orders.get(&self.agent).cloned().unwrap_or_default())
     }
 
     fn current_lease_orders(&self) -> Option<task_lease::Orders> {
-        let all = self.leases.borrow();
+        let all = self.master.feed.leases();
         (all.term == self.session.0 >> 32)
             .then(|| all.orders.get(&self.agent).cloned().unwrap_or_default())
     }
@@ -119,14 +114,13 @@ impl OpenFeed {
         loop {
             let has_changed = tokio::select! {
                 changed = self.published.changed() => changed.ok().map(|()| true)?,
-                changed = self.assignments.changed() => changed.ok().map(|()| self.current_orders() != self.orders)?,
-                changed = self.leases.changed() => changed.ok().map(|()| self.current_lease_orders() != self.lease_orders)?,
+                () = self.new_orders.notified() => self.current_orders() != self.orders || self.current_lease_orders() != self.lease_orders,
                 changed = self.probes.changed() => changed.ok().map(|()| true)?,
                 reports = self.reports.message() => {
                     self.master.feed.receive(self.agent, self.number, reports.ok()??);
                     false
                 }
-                () = tokio::time::sleep(SESSION_INTERVAL) => false,
+                _ = &mut self.session_end => return None,
             };
             if !self.master.streams.is_open(self.session) {
                 return None;

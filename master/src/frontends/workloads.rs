@@ -177,7 +177,7 @@ async fn read(
     let render = move |master: &Master, snapshot: &Snapshot| {
         let (failing, context) = (failing_requests(master), snapshot.context(master, &permissions));
         let is_operation = matches!(request.segments().first(), Some(&("operations" | "drains")));
-        let progress = is_operation.then(|| master.feed.assignments.borrow().progress.clone());
+        let progress = is_operation.then(|| master.feed.assignments().progress.clone());
         scheduler_api::read(
             Context { failing_requests: Some(&failing), progress: progress.as_ref(), ..context },
             api,

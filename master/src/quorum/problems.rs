@@ -4,9 +4,9 @@ use controllers::conditions::Findings;
 use journal::{Journal, LagCause};
 use platform_state::conditions::Code;
 
-/// Returns at most one problem for each member. Only the leader knows them.
-pub(crate) fn findings(journal: &Journal) -> Findings {
-    let (mut findings, lagging) = (Findings::default(), journal.lagging_voters());
+/// Adds at most one problem for each member. Only the leader knows them.
+pub(crate) fn check(journal: &Journal, findings: &mut Findings) {
+    let lagging = journal.lagging_voters();
     for member in journal.status().members {
         let cause = lagging.iter().find(|voter| voter.node == member.node).map(|voter| voter.cause);
         match cause.or_else(|| journal.unreachable_for(member.node).map(|_| LagCause::Unreachable))
@@ -19,5 +19,4 @@ pub(crate) fn findings(journal: &Journal) -> Findings {
             None => {}
         }
     }
-    findings
 }

@@ -31,7 +31,7 @@ impl Adapter<Failover> for FailoverAdapter {
     }
 
     fn changes(&self) -> BoxStream<'static, ()> {
-        changes_of(self.0.feed.reported())
+        changes_of(self.0.feed.reported(|all| all.leases.is_some()))
     }
 
     fn perform(&self, _: u64, order: Infallible) -> BoxFuture<'static, Infallible> {
@@ -39,11 +39,10 @@ impl Adapter<Failover> for FailoverAdapter {
     }
 
     fn publish(&self, term: u64, orders: BTreeMap<AgentId, Orders>) {
-        let next = Arc::new(LeaseOrders { term, orders });
-        self.0.feed.leases.send_if_modified(|current| std::mem::replace(current, next) != *current);
+        self.0.feed.grant(LeaseOrders { term, orders });
     }
 
     fn stop(&self) {
-        self.0.feed.leases.send_replace(Arc::default());
+        self.0.feed.grant(LeaseOrders::default());
     }
 }

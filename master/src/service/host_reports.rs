@@ -1,32 +1,136 @@
 //! Gathers the reports about hosts, for the conditions and for every view that lists a host's problems.
 
-use controllers::conditions::{AgentReport, BrokenLink, Findings, HostReports};
-use scheduler_core::{State, View};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError};
 
+use controllers::conditions::{AgentReport, BrokenLink, Findings, HostReports};
+use controllers::network::{changed, encryption};
+use imbl::OrdMap;
+use platform_state::conditions::Condition;
+use scheduler_core::volumes::restore::may_lack_events;
+use scheduler_core::{State, View};
+use statemachine::AgentId;
+use statemachine::agent::Agent;
+
+use super::backups::{conflicts, versions};
 use super::log_shipping;
 use super::master::Master;
 use super::network::links;
 
+/// What the previous check has seen. An agent without problems is checked again only after a change that concerns it.
+#[derive(Debug, Default)]
+pub(crate) struct CheckedHosts(Mutex<Checked>);
+
+#[derive(Debug, Default)]
+struct Checked {
+    settings: Settings,
+    ingress_hosts: Arc<BTreeMap<String, bool>>,
+    agents: OrdMap<AgentId, Arc<Agent>>,
+    open: Arc<BTreeMap<Arc<str>, Arc<Condition>>>,
+    /// The agents that every check includes.
+    watched: BTreeSet<AgentId>,
+}
+
+/// Everything that can give all agents a problem at once.
+#[derive(Debug, Default, PartialEq)]
+struct Settings {
+    has_network: bool,
+    ships_logs: bool,
+    log_headers_error: Option<String>,
+    restic: Option<versions::Requirements>,
+    is_restored: bool,
+}
+
 /// Returns the problems that are reported about hosts.
 pub(crate) fn findings(master: &Master, state: &State, view: View<'_>) -> Findings {
+    let mut checked = master.checked_hosts.0.lock().unwrap_or_else(PoisonError::into_inner);
+    let agents = checked.due(master, state, view);
     let mut findings = Findings::default();
-    gather(master, state, view).check(state, view, &mut findings);
+    let log_headers_error = checked.settings.log_headers_error.clone();
+    HostReports { log_headers_error, ..gather(master, state, &agents) }.check(
+        state,
+        view,
+        &mut findings,
+    );
+    if let Some(requirements) = checked.settings.restic {
+        versions::check(master, requirements, &agents, &mut findings);
+    }
+    conflicts::check(master, state, &agents, &mut findings);
+    let recorded = state.platform.conditions.open.values().map(|it| &it.problem);
+    let troubled: BTreeSet<&str> =
+        findings.problems().chain(recorded).map(|it| &*it.object).collect();
+    let watched = agents.iter().filter(|it| {
+        troubled.contains(&*it.description.hostname) || has_latent_problem(master, it.id)
+    });
+    checked.watched = watched.map(|it| it.id).collect();
     findings
 }
 
-pub(super) fn gather(master: &Master, state: &State, view: View<'_>) -> HostReports {
+impl Checked {
+    /// Returns the agents to check, and takes the present inputs as the previous ones.
+    fn due<'a>(&mut self, master: &Master, state: &State, view: View<'a>) -> Vec<&'a Agent> {
+        let (platform, agents) = (&state.platform, &view.cluster.agents);
+        let settings = Settings {
+            has_network: platform.network.settings.is_some(),
+            ships_logs: platform.logs.url.is_some(),
+            log_headers_error: log_shipping::headers(master, platform).err(),
+            restic: versions::requirements(master, state),
+            is_restored: may_lack_events(state),
+        };
+        let ingress_hosts = master.feed.published.borrow().ingress_hosts.clone();
+        let mut due = master.feed.take_reporters();
+        due.append(&mut self.watched);
+        due.extend(master.feed.silent.borrow().iter());
+        due.extend(changed(&self.agents, agents));
+        let open = &platform.conditions.open;
+        if !Arc::ptr_eq(open, &self.open) {
+            // A missing report keeps a condition open.
+            let named: BTreeSet<&str> = open.values().map(|it| &*it.problem.object).collect();
+            due.extend(
+                agents
+                    .values()
+                    .filter(|it| named.contains(&*it.description.hostname))
+                    .map(|it| it.id),
+            );
+        }
+        if settings != self.settings
+            || !Arc::ptr_eq(&ingress_hosts, &self.ingress_hosts)
+            || encryption::is_on_trial(state, view.cluster)
+        {
+            due.extend(agents.keys());
+        }
+        *self = Self {
+            settings,
+            ingress_hosts,
+            agents: agents.clone(),
+            open: open.clone(),
+            watched: BTreeSet::new(),
+        };
+        due.iter().filter_map(|id| agents.get(id)).map(AsRef::as_ref).collect()
+    }
+}
+
+/// Returns whether an agent reports something that a change elsewhere can turn into a problem.
+fn has_latent_problem(master: &Master, agent: AgentId) -> bool {
+    let feed = &master.feed;
+    feed.report(agent, |all| &all.links).is_some_and(|it| !it.broken.is_empty())
+        || feed.report(agent, |all| &all.kept).is_some_and(|it| !it.is_empty())
+}
+
+fn gather(master: &Master, state: &State, agents: &[&Agent]) -> HostReports {
     let (feed, platform) = (&master.feed, &state.platform);
     let silent = feed.silent.borrow().clone();
     let ingress_hosts = feed.published.borrow().ingress_hosts.clone();
-    let broken = links::broken(master).into_iter();
+    let tested =
+        agents.iter().filter_map(|it| Some((it.id, feed.report(it.id, |all| &all.links)?)));
+    let broken = links::broken_in(master, tested.collect()).into_iter();
     let mut reports = HostReports {
         broken_links: broken
             .map(|link| BrokenLink { cause: link.describe(), from: link.from, to: link.to })
             .collect(),
-        log_headers_error: log_shipping::headers(master, platform).err(),
         ..HostReports::default()
     };
-    for &id in view.cluster.agents.keys() {
+    for id in agents.iter().map(|it| it.id) {
         let network = feed.report(id, |all| &all.network);
         let encrypted_links = network.as_ref().map_or_default(|it| it.encrypted_links.clone());
         let (network_error, warnings) =
@@ -47,8 +151,7 @@ pub(super) fn gather(master: &Master, state: &State, view: View<'_>) -> HostRepo
         };
         reports.agents.insert(id, report);
     }
-    for (name, _) in platform.nodes.nodes() {
-        reports.clones.extend(master.nodes.clone_of(name).map(|cause| (name.to_string(), cause)));
-    }
+    reports.clones = master.nodes.clones();
+    reports.clones.retain(|name, _| platform.nodes.node(name).is_some());
     reports
 }

@@ -43,6 +43,9 @@ pub(crate) fn agents(master: &Master) -> Vec<Agent> {
             is_leaving: it.drain.is_some()
                 || machines.scheduler.operations.remover_of(it).is_some()
                 || master.nodes.is_leaving(it.id),
+            free_mb: master
+                .feed
+                .read(it.id, |all| Some(all.host.as_ref()?.data_paths.first()?.free_mb)),
         };
         (!description.is_apache_mesos()).then_some(agent)
     });

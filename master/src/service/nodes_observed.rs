@@ -62,9 +62,13 @@ impl Observations {
         text
     }
 
-    pub(crate) fn clone_of(&self, name: &str) -> Option<String> {
-        let (at, since) = self.lock().get(name)?.clone?;
-        (since.elapsed() <= CLONE_RETENTION).then(|| describe_clone(name, at))
+    /// Describes the other machine of each node whose key was recently used twice.
+    pub(crate) fn clones(&self) -> BTreeMap<String, String> {
+        let describe = |(name, observed): (&String, &Observed)| {
+            let (at, since) = observed.clone?;
+            (since.elapsed() <= CLONE_RETENTION).then(|| (name.clone(), describe_clone(name, at)))
+        };
+        self.lock().iter().filter_map(describe).collect()
     }
 
     /// Records whether a request to remove an agent is in progress.

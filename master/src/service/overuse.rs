@@ -40,7 +40,7 @@ impl Adapter<OveruseRecorder> for OveruseAdapter {
     }
 
     fn changes(&self) -> BoxStream<'static, ()> {
-        changes_of(self.0.feed.reported())
+        changes_of(self.0.feed.reported(|all| all.excesses.is_some()))
     }
 
     fn perform(&self, _: u64, order: Infallible) -> BoxFuture<'static, Infallible> {

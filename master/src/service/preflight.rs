@@ -25,7 +25,7 @@ async fn check(
     master: &Master,
     obstacles: impl Fn() -> Vec<String> + Send + Sync,
 ) -> Result<(), String> {
-    let mut reported = master.feed.reported();
+    let mut reported = master.feed.reported(|all| all.host.is_some() || all.ingress.is_some());
     let cleared = async { while !obstacles().is_empty() && reported.changed().await.is_ok() {} };
     let _ = tokio::time::timeout(RECORD_WAIT, cleared).await;
     let mut found = obstacles();

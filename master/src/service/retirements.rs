@@ -46,7 +46,7 @@ impl Adapter<Retirements> for RetirementAdapter {
     }
 
     fn changes(&self) -> BoxStream<'static, ()> {
-        changes_of(self.0.feed.reported())
+        changes_of(self.0.feed.reported(|all| all.kept.is_some()))
     }
 
     fn perform(&self, term: u64, order: Order) -> BoxFuture<'static, Outcome> {

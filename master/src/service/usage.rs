@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use agent_channel::Select;
 use network::feed::Table;
-use statemachine::Role;
 use statemachine::resources::Name;
+use statemachine::{AgentId, Role};
 use task_usage::load::NORMAL_MILLICPUS;
 use task_usage::{Budget, Budgets, KEY, Report, distinct_layers};
+use tokio::sync::watch;
 
 use super::feed_source::Source;
 use super::master::Master;
@@ -16,6 +16,9 @@ use crate::quorum::replica::Machines;
 #[derive(Debug, Default)]
 pub(crate) struct UsageSource {
     is_published: bool,
+    reported: Option<watch::Receiver<()>>,
+    /// The reports of the agents on which a namespace uses memory, and those on which one uses disk space.
+    reports: [Vec<(AgentId, Report)>; 2],
 }
 
 impl Source for UsageSource {
@@ -24,8 +27,17 @@ impl Source for UsageSource {
     }
 
     fn update(&mut self, master: &Master, machines: &Machines, table: &mut Table) {
-        let memory = divide(master, machines, &Name::Mem, |all| &all.memory);
-        let disk = divide(master, machines, &Name::Disk, |all| &all.disk);
+        let is_first = self.reported.is_none();
+        let reported = self.reported.get_or_insert_with(|| {
+            master.feed.reported(|all| all.memory.is_some() || all.disk.is_some())
+        });
+        if reported.borrow_and_update().has_changed() || is_first {
+            self.reports =
+                [master.feed.reports(|all| &all.memory), master.feed.reports(|all| &all.disk)];
+            self.reports.iter_mut().for_each(|all| all.retain(|(_, report)| !report.is_empty()));
+        }
+        let memory = divide(master, machines, &Name::Mem, &self.reports[0]);
+        let disk = divide(master, machines, &Name::Disk, &self.reports[1]);
         self.is_published = machines.scheduler.platform.namespaces.names().next().is_some();
         if self.is_published {
             let frameworks = &machines.cluster.state.frameworks;
@@ -42,9 +54,9 @@ fn divide(
     master: &Master,
     machines: &Machines,
     name: &Name,
-    kind: Select<Report>,
+    reports: &[(AgentId, Report)],
 ) -> BTreeMap<String, Budget> {
-    let (mut budgets, reports) = (BTreeMap::new(), master.feed.reports(kind));
+    let mut budgets = BTreeMap::new();
     for namespace in machines.scheduler.platform.namespaces.names() {
         let Some(quota) = quota_mb(machines, namespace, name) else { continue };
         let agents: Vec<_> = (reports.iter())

@@ -11,6 +11,7 @@ use protocol::media::ContentType;
 use protocol::v1::scheduler::Event;
 use protocol::{pb, recordio};
 use statemachine::{AgentId, FrameworkId, Session, agent, framework};
+use tokio::sync::oneshot;
 
 use crate::auth::Permissions;
 use crate::leader::Inbox;
@@ -81,6 +82,8 @@ struct Agent {
     agent: Option<AgentId>,
     /// The number of probes since the agent's latest message.
     unanswered: u8,
+    /// Dropping it ends the agent's feed.
+    feed: Option<oneshot::Sender<()>>,
 }
 
 /// An operator's stream.
@@ -132,7 +135,7 @@ impl Streams {
         let (outbox, opened) = self.opened(term);
         self.lock()
             .agents
-            .insert(opened.session, Agent { kind, outbox, agent: None, unanswered: 0 });
+            .insert(opened.session, Agent { kind, outbox, agent: None, unanswered: 0, feed: None });
         opened
     }
 
@@ -203,6 +206,14 @@ impl Streams {
     /// Returns the agent of an open, registered stream.
     pub(crate) fn agent(&self, session: Session) -> Option<AgentId> {
         self.lock().agents.get(&session)?.agent
+    }
+
+    /// Returns the agent of an open, registered stream, and a signal of the stream's end. It ends the previous feed.
+    pub(crate) fn attach_feed(&self, session: Session) -> Option<(AgentId, oneshot::Receiver<()>)> {
+        let (mut open, (sender, end)) = (self.lock(), oneshot::channel());
+        let stream = open.agents.get_mut(&session)?;
+        stream.feed = Some(sender);
+        Some((stream.agent?, end))
     }
 
     /// Checks whether an agent's stream is open.

@@ -110,7 +110,9 @@ impl LeaderLoop {
 
     /// Returns the problems of the other masters.
     pub fn quorum_findings(&self) -> controllers::conditions::Findings {
-        crate::quorum::problems::findings(&self.journal)
+        let mut findings = controllers::conditions::Findings::default();
+        crate::quorum::problems::check(&self.journal, &mut findings);
+        findings
     }
 
     /// Returns the term in which this master serves.

@@ -18,11 +18,13 @@ pub(crate) const COPIES: usize = 2;
 const COPIES_MAX: usize = 3;
 /// How long a blob is kept that no image has yet.
 pub(crate) const UPLOAD_LEASE: Duration = Duration::from_secs(3600);
-/// The intervals between the inventories of an agent with blobs, and of one without.
+/// The interval between the inventories of an agent with blobs.
 const HOLDER_INTERVAL: Duration = Duration::from_secs(20);
-const IDLE_INTERVAL: Duration = Duration::from_secs(600);
-/// The delay after a failed inventory, which doubles up to [`IDLE_INTERVAL`] or for a holder [`HOLDER_INTERVAL`].
+/// That for an agent without blobs. Its inventory has only its free space, and is also due when it reports a change of that.
+const IDLE_INTERVAL: Duration = Duration::from_hours(24);
+/// The delay after a failed inventory, which doubles up to the maximum, or for a holder up to [`HOLDER_INTERVAL`].
 const FIRST_DELAY: Duration = Duration::from_millis(250);
+const DELAY_MAX: Duration = Duration::from_secs(600);
 /// The minimum that a blob counts for in a quota, which thereby limits their number.
 const BLOB_BYTES_MIN: u64 = 1 << 20;
 
@@ -35,6 +37,8 @@ pub struct Agent {
     pub token: String,
     /// Whether it is being drained. Its copies then do not count.
     pub is_leaving: bool,
+    /// The rounded free space of its work directory, as it last reported it.
+    pub free_mb: Option<u64>,
 }
 
 /// What the connected agents store at one moment.
@@ -65,7 +69,7 @@ struct Known {
     blobs: BTreeSet<Key>,
     /// `None` unless its latest inventory has succeeded.
     free_bytes: Option<u64>,
-    /// When its next inventory is due; `None` before the first attempt.
+    /// When its next inventory is due; `None` before the first attempt, and once the previous one is outdated.
     due: Option<Instant>,
     failures: u32,
     has_held: bool,
@@ -129,11 +133,15 @@ impl Catalog {
                 has_held: false,
                 revision: 0,
             };
-            self.agents.entry(id).or_insert(new).agent = agent;
+            let known = self.agents.entry(id).or_insert(new);
+            if !known.has_held && known.failures == 0 && known.agent.free_mb != agent.free_mb {
+                known.due = None;
+            }
+            known.agent = agent;
         }
     }
 
-    /// Returns the agents whose inventory was never requested.
+    /// Returns the agents whose inventory was never requested, or is outdated.
     pub(crate) fn newcomers(&self) -> Vec<u32> {
         self.agents.values().filter(|it| it.due.is_none()).map(|it| it.agent.id).collect()
     }
@@ -165,7 +173,7 @@ impl Catalog {
         let delay = if found.is_some() {
             interval
         } else {
-            interval.min(FIRST_DELAY * (1 << known.failures))
+            interval.min(DELAY_MAX).min(FIRST_DELAY * (1 << known.failures))
         };
         if found.is_some() && current != revision {
             known.due = Some(now);

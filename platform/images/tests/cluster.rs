@@ -48,7 +48,7 @@ impl Host {
             }
         });
         let endpoint = Endpoint { address, hostname: format!("agent{id}"), uses_tls: false };
-        let agent = Agent { id, endpoint, token, is_leaving: false };
+        let agent = Agent { id, endpoint, token, is_leaving: false, free_mb: None };
         Self { agent, node, directory, _server: AbortOnDropHandle::new(server) }
     }
 

@@ -137,7 +137,7 @@ async fn request(call: &Call<'_>, selection: &Selection) -> Result<Started, ApiE
 async fn cancel_backup(call: &Call<'_>, selection: &Selection) -> Result<(), ApiError> {
     let path = authorized(call, selection)?;
     let find = move |master: &Master, context: Context<'_>| {
-        let (assignments, mut keys) = (master.feed.assignments.borrow().clone(), Vec::new());
+        let (assignments, mut keys) = (master.feed.assignments(), Vec::new());
         for unit in units(context.state, context.view.cluster) {
             let volumes: Vec<_> = unit.parts.iter().flat_map(Part::volumes).collect();
             if volumes.iter().any(|it| it.is_under(&path)) {

@@ -246,8 +246,10 @@ async fn run(
         master,
         probes.into_iter().map(|it| (uuid::Uuid::new_v4().to_string(), it)).collect(),
     );
-    let (mut reported, mut found) =
-        (master.feed.reported(), BTreeMap::<String, Vec<Finding>>::new());
+    let (mut reported, mut found) = (
+        master.feed.reported(|all| all.findings.is_some()),
+        BTreeMap::<String, Vec<Finding>>::new(),
+    );
     master.feed.probes.send_modify(|all| all.extend(running.1.clone()));
     let collect = async {
         while found.len() < running.1.len() && reported.changed().await.is_ok() {

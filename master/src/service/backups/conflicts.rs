@@ -3,9 +3,10 @@
 use backup::kept::Reported;
 use controllers::conditions::Findings;
 use platform_state::conditions::Code;
+use scheduler_core::State;
 use scheduler_core::volumes::kept::{Cause, Kept};
 use scheduler_core::volumes::restore::may_lack_events;
-use scheduler_core::{State, View};
+use statemachine::agent::Agent;
 use statemachine::{AgentId, Time};
 
 use crate::service::master::Master;
@@ -37,12 +38,12 @@ pub(crate) fn all_kept(master: &Master) -> Vec<Kept> {
     all
 }
 
-/// Adds a problem for each conflict that no failover or restore has announced.
-pub(crate) fn check(master: &Master, state: &State, view: View<'_>, findings: &mut Findings) {
+/// Adds a problem for each conflict on some agents that no failover or restore has announced.
+pub(crate) fn check(master: &Master, state: &State, agents: &[&Agent], findings: &mut Findings) {
     if !may_lack_events(state) {
         return;
     }
-    for agent in view.cluster.agents.values() {
+    for agent in agents {
         let causes = master.feed.report(agent.id, |all| &all.kept).map(|report| {
             let conflicts = report.iter().filter(|(_, it)| it.expires_ms.is_none());
             let conflicts = conflicts.map(|(id, it)| kept(agent.id, id, it));

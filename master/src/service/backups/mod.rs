@@ -46,7 +46,7 @@ impl Adapter<Backups> for BackupAdapter {
     }
 
     fn changes(&self) -> BoxStream<'static, ()> {
-        changes_of(self.0.feed.reported())
+        changes_of(self.0.feed.reported(|all| all.volumes.is_some() || all.host.is_some()))
     }
 
     fn perform(&self, term: u64, order: Order) -> BoxFuture<'static, Outcome> {
@@ -74,14 +74,10 @@ impl Adapter<Backups> for BackupAdapter {
 
     fn publish(&self, term: u64, assignments: Option<Assignments>) {
         let Some(assignments) = assignments else { return };
-        let next = Arc::new(agents::render(&self.0, term, assignments));
-        self.0
-            .feed
-            .assignments
-            .send_if_modified(|current| std::mem::replace(current, next) != *current);
+        self.0.feed.assign(agents::render(&self.0, term, assignments));
     }
 
     fn stop(&self) {
-        self.0.feed.assignments.send_replace(Arc::default());
+        self.0.feed.assign(super::feed::Assignments::default());
     }
 }

@@ -89,8 +89,7 @@ pub(crate) fn subjects(
     (scheduler, view): (&scheduler_core::State, scheduler_core::View<'_>),
     is_shown: impl Fn(&Part) -> bool,
 ) -> Vec<Subject> {
-    let (state, assignments) =
-        (&scheduler.platform.backups, master.feed.assignments.borrow().clone());
+    let (state, assignments) = (&scheduler.platform.backups, master.feed.assignments());
     let (all, latest, mut subjects) = (
         Subjects { state, assignments: &assignments, now: view.now },
         state.latest_times(),
@@ -176,8 +175,7 @@ fn drills(
 
 /// Describes what is under `path`, or everything for the empty path.
 pub(crate) fn describe(master: &Master, context: Context<'_>, path: &str) -> Overview {
-    let (state, assignments) =
-        (&context.state.platform.backups, master.feed.assignments.borrow().clone());
+    let (state, assignments) = (&context.state.platform.backups, master.feed.assignments());
     let (policy, may_view) =
         (state.policy.as_ref(), |owner: &str| may_view_path(context.permissions, owner));
     let is_shown = |it: &Volume, at: Time| {

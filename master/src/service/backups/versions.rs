@@ -3,22 +3,34 @@
 use backup::version::{Requirement, Version};
 use controllers::conditions::Findings;
 use platform_state::conditions::Code;
-use scheduler_core::{State, View};
+use scheduler_core::State;
+use statemachine::agent::Agent;
 
 use super::settings;
 use crate::service::master::Master;
 
 const MISSING: &str = "backups and restores need restic; install the package of that name";
 
-/// Compares each host's record with what the repository and its credentials require, while backups are on.
-pub(crate) fn check(master: &Master, state: &State, view: View<'_>, findings: &mut Findings) {
-    let Some(policy) = state.platform.backups.policy.as_ref().filter(|it| !it.is_paused) else {
-        return;
-    };
+/// Every host needs restic, and the repository can require a release of it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Requirements(Option<Requirement>);
+
+/// Returns what the repository and its credentials require of restic, if backups are on.
+pub(crate) fn requirements(master: &Master, state: &State) -> Option<Requirements> {
+    let policy = state.platform.backups.policy.as_ref().filter(|it| !it.is_paused)?;
     let variables =
         settings::repositories(master, policy).map_or_default(|it| it.volumes.environment);
-    let requirement = Requirement::of(policy.storage.format, variables.keys());
-    for agent in view.cluster.agents.values().filter(|it| it.unreachable_since.is_none()) {
+    Some(Requirements(Requirement::of(policy.storage.format, variables.keys())))
+}
+
+/// Compares the records of some hosts with the requirements.
+pub(crate) fn check(
+    master: &Master,
+    Requirements(requirement): Requirements,
+    agents: &[&Agent],
+    findings: &mut Findings,
+) {
+    for agent in agents.iter().filter(|it| it.unreachable_since.is_none()) {
         let causes = master.feed.report(agent.id, |all| &all.host).map(|record| {
             Vec::from_iter(record.tools.get("restic").map_or_else(
                 || Some(MISSING.to_owned()),

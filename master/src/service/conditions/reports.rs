@@ -14,7 +14,7 @@ use scheduler_core::{State, View};
 use crate::service::builtin::Snapshot;
 use crate::service::ingress::overview::request_reports;
 use crate::service::master::Master;
-use crate::service::{backups, host_reports, images, takeover};
+use crate::service::{host_reports, images, takeover};
 
 /// The interval at which the reports are compared. Some, such as a member's silence, change without a signal.
 const SAMPLING_INTERVAL: Duration = Duration::from_secs(2);
@@ -54,13 +54,11 @@ async fn next_change(master: Arc<Master>, known: Findings) -> Option<((), Findin
 
 /// Returns the leader's reports.
 pub(crate) fn collect(master: &Master, state: &State, view: View<'_>) -> Findings {
-    let mut findings = crate::quorum::problems::findings(&master.journal);
-    host_reports::gather(master, state, view).check(state, view, &mut findings);
-    backups::versions::check(master, state, view, &mut findings);
-    backups::conflicts::check(master, state, view, &mut findings);
+    let mut findings = host_reports::findings(master, state, view);
+    crate::quorum::problems::check(&master.journal, &mut findings);
     let takeover = takeover::status(master);
     let logins = master.ingress.lock().invalid_logins.clone();
-    let stalled_backups = master.feed.assignments.borrow().stalled.clone();
+    let stalled_backups = master.feed.assignments().stalled.clone();
     let reports = ClusterReports {
         invalid_logins: logins
             .into_iter()

@@ -45,7 +45,7 @@ impl Adapter<Certificates> for CertificateAdapter {
 
     fn changes(&self) -> BoxStream<'static, ()> {
         Box::pin(select(
-            changes_of(self.0.feed.reported()),
+            changes_of(self.0.feed.reported(|all| all.ingress.is_some())),
             changes_of(self.0.feed.published.subscribe()),
         ))
     }

@@ -40,7 +40,7 @@ impl Adapter<Withdrawals> for WithdrawalAdapter {
     fn changes(&self) -> BoxStream<'static, ()> {
         let Master { feed, ingress, .. } = &*self.0;
         Box::pin(select_all([
-            changes_of(feed.reported()),
+            changes_of(feed.reported(|all| all.ingress.is_some())),
             changes_of(feed.published.subscribe()),
             changes_of(feed.silent.subscribe()),
             changes_of(ingress.withdrawals.subscribe()),

@@ -12,6 +12,7 @@ use platform_state::ingress::{Certificate, State, key_context};
 use scheduler_core::ingress::{constraints, selects_by};
 use scheduler_core::model::{Path, Service};
 use statemachine::AgentId;
+use statemachine::agent::Agent;
 
 use super::endpoints::describe;
 use crate::quorum::replica::Machines;
@@ -37,7 +38,7 @@ pub(crate) struct IngressSource {
     routed: BTreeMap<Path, bool>,
     /// The hosts whose key this master cannot decrypt yet.
     locked: BTreeSet<Arc<str>>,
-    agents: usize,
+    agents: OrdMap<AgentId, Arc<Agent>>,
     refreshed_at: Option<Instant>,
 }
 
@@ -54,11 +55,13 @@ impl Source for IngressSource {
         }
         let before = table.clone();
         let is_due = self.refreshed_at.is_none_or(|it| it.elapsed() >= REFRESH_INTERVAL);
-        if is_due
+        let agents = &machines.cluster.state.agents;
+        if self.refreshed_at.is_none()
+            || is_due && !agents.ptr_eq(&self.agents)
             || state.settings != self.state.settings
-            || machines.cluster.state.agents.len() != self.agents
+            || agents.len() != self.agents.len()
         {
-            self.agents = machines.cluster.state.agents.len();
+            self.agents = agents.clone();
             select_agents(master, table);
         }
         if self.refreshed_at.is_none() {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use controllers::Adapter;
 use controllers::network::{Activation, Addresses, Reports, Subnets, Tunnel};
 use futures::future::BoxFuture;
-use futures::stream::BoxStream;
+use futures::stream::{BoxStream, select};
 use network::model::Status;
 use scheduler_api::NetworkMode;
 use scheduler_core::{State, View};
@@ -61,7 +61,9 @@ impl Adapter<Subnets> for SubnetAdapter {
     }
 
     fn changes(&self) -> BoxStream<'static, ()> {
-        changes_of(self.0.feed.reported())
+        let feed = &self.0.feed;
+        let reported = feed.reported(|all| all.network.is_some() || all.host.is_some());
+        Box::pin(select(changes_of(reported), changes_of(feed.silent.subscribe())))
     }
 
     fn perform(&self, _: u64, order: Infallible) -> BoxFuture<'static, Infallible> {

@@ -9,9 +9,9 @@ use statemachine::{AgentId, State};
 use crate::quorum::replica::Machines;
 use crate::service::master::Master;
 
-/// Returns the reachable masters and the responding agents, by the rest of their keys.
-pub(super) fn targets(master: &Master, machines: &Machines) -> Vec<(String, Target)> {
-    let (silent, nodes) = (master.feed.silent.borrow().clone(), &machines.scheduler.platform.nodes);
+/// Returns the responding agents, by the rest of their keys.
+pub(super) fn agent_targets(master: &Master, machines: &Machines) -> Vec<(String, Target)> {
+    let silent = master.feed.silent.borrow().clone();
     let agent = |(id, status): (AgentId, Status)| {
         let description = &machines.cluster.state.agents.get(&id)?.description;
         let tunnel = status.subnet.zip(status.mtu);
@@ -21,8 +21,12 @@ pub(super) fn targets(master: &Master, machines: &Machines) -> Vec<(String, Targ
         let target = Target { name: description.hostname.to_string(), ports, tunnel };
         (is_settled && !silent.contains(&id)).then(|| (id.0.to_string(), target))
     };
-    let mut targets: Vec<_> =
-        master.feed.reports(|all| &all.network).into_iter().filter_map(agent).collect();
+    master.feed.reports(|all| &all.network).into_iter().filter_map(agent).collect()
+}
+
+/// Returns the reachable masters, by the rest of their keys.
+pub(super) fn master_targets(master: &Master, machines: &Machines) -> Vec<(String, Target)> {
+    let (nodes, mut targets) = (&machines.scheduler.platform.nodes, Vec::new());
     let members = master.journal.status().members.into_iter();
     for member in members.filter(|it| master.journal.unreachable_for(it.node).is_none()) {
         let Ok(address) = member.address.parse::<SocketAddr>() else { continue };
@@ -59,12 +63,17 @@ impl Broken {
 
 /// Returns the broken links between the current targets.
 pub(crate) fn broken(master: &Master) -> Vec<Broken> {
+    broken_in(master, master.feed.reports(|all| &all.links))
+}
+
+/// Returns those of them that some reports name.
+pub(crate) fn broken_in(master: &Master, reports: Vec<(AgentId, Report)>) -> Vec<Broken> {
     let table = master.feed.published.borrow().table.clone();
     let name = |key: &str| table.get::<Target>(key).map(|it| it.name);
     let (cluster, mut found) = (master.committed.state(), Vec::new());
     let is_diverted =
         |agent| master.feed.report(agent, |all| &all.network).is_some_and(|it| it.is_diverted);
-    let reports = master.feed.reports(|all| &all.links).into_iter();
+    let reports = reports.into_iter();
     for (agent, report) in reports.filter(|(agent, it)| is_current(&cluster, *agent, it)) {
         for (key, faults) in report.broken {
             let Some((from, to)) = name(&format!("{PREFIX}{}", agent.0)).zip(name(&key)) else {

@@ -6,14 +6,20 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use controllers::network::{changed, encryption};
+use imbl::OrdMap;
 use network::feed::Table;
+use network::links::Target;
 use network::model::{
     API, FRAMEWORK_USERS, HOSTS, Host, MASTERS, SETTINGS, Settings, TRIAL, WORKLOADS,
 };
-use scheduler_core::model::{JobName, Path};
+use scheduler_core::model::{Constraint, JobName, Path};
 use scheduler_core::{State, ingress};
+use statemachine::AgentId;
+use statemachine::agent::Agent;
+use tokio::sync::watch;
 
 use super::endpoints::{Described, States};
+use super::links;
 use crate::quorum::replica::Machines;
 use crate::service::builtin::Snapshot;
 use crate::service::feed_source::Source;
@@ -31,6 +37,25 @@ pub(crate) struct NetworkSource {
     services: BTreeSet<Path>,
     jobs: BTreeSet<JobName>,
     hosts_at: Option<Instant>,
+    hosts: Option<HostInputs>,
+    statuses: Option<watch::Receiver<()>>,
+}
+
+/// What the entries of hosts and of link tests were built from, besides the agents' statuses.
+struct HostInputs {
+    agents: OrdMap<AgentId, Arc<Agent>>,
+    constraints: Vec<Constraint>,
+    silent: BTreeSet<AgentId>,
+    addresses: Vec<String>,
+    masters: Vec<(String, Target)>,
+}
+
+impl PartialEq for HostInputs {
+    fn eq(&self, other: &Self) -> bool {
+        self.agents.ptr_eq(&other.agents)
+            && (&self.constraints, &self.silent) == (&other.constraints, &other.silent)
+            && (&self.addresses, &self.masters) == (&other.addresses, &other.masters)
+    }
 }
 
 impl Source for NetworkSource {
@@ -52,8 +77,25 @@ impl Source for NetworkSource {
         }
         let has_other_hosts = !network.hosts.ptr_eq(&self.state.platform.network.hosts);
         if has_other_hosts || self.hosts_at.is_none_or(|it| it.elapsed() >= HOSTS_INTERVAL) {
-            update_hosts(master, states, table);
-            replace(table, network::links::PREFIX, super::links::targets(master, machines));
+            let inputs = HostInputs {
+                agents: states.cluster.agents.clone(),
+                constraints: ingress::constraints(states.scheduler),
+                silent: master.feed.silent.borrow().clone(),
+                addresses: master.addresses(),
+                masters: links::master_targets(master, machines),
+            };
+            let statuses = self
+                .statuses
+                .get_or_insert_with(|| master.feed.reported(|all| all.network.is_some()));
+            if statuses.borrow_and_update().has_changed()
+                || has_other_hosts
+                || self.hosts.as_ref() != Some(&inputs)
+            {
+                update_hosts(master, states, &inputs, table);
+                let targets = links::agent_targets(master, machines).into_iter();
+                replace(table, network::links::PREFIX, targets.chain(inputs.masters.clone()));
+                self.hosts = Some(inputs);
+            }
             self.hosts_at = Some(Instant::now());
         }
         let namespaces = &states.scheduler.platform.namespaces;
@@ -116,9 +158,8 @@ impl NetworkSource {
     }
 }
 
-fn update_hosts(master: &Master, states: States<'_>, table: &mut Table) {
-    let (constraints, snapshot) =
-        (ingress::constraints(states.scheduler), Snapshot::latest(master));
+fn update_hosts(master: &Master, states: States<'_>, inputs: &HostInputs, table: &mut Table) {
+    let (HostInputs { constraints, addresses, .. }, snapshot) = (inputs, Snapshot::latest(master));
     let hosts = states.scheduler.platform.network.hosts.iter().map(|(id, host)| {
         let agent = states.cluster.agents.get(id);
         let host = Host {
@@ -127,12 +168,11 @@ fn update_hosts(master: &Master, states: States<'_>, table: &mut Table) {
             subnet: host.subnet,
             public_key: host.public_key.as_deref().map(str::to_owned),
             publishes: agent
-                .is_some_and(|it| ingress::selects_by(&constraints, snapshot.view(), it)),
+                .is_some_and(|it| ingress::selects_by(constraints, snapshot.view(), it)),
         };
         (id.0, host)
     });
     replace(table, HOSTS, hosts);
-    let addresses = master.addresses();
     let api: BTreeSet<SocketAddrV4> = addresses.iter().filter_map(|it| it.parse().ok()).collect();
     table.set(API, &api);
     let joined = &states.scheduler.platform.network.hosts;

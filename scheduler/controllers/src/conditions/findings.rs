@@ -54,6 +54,14 @@ impl Findings {
         }
     }
 
+    /// Iterates over the problems that are present.
+    pub fn problems(&self) -> impl Iterator<Item = &Problem> {
+        self.verdicts.values().filter_map(|verdict| match verdict {
+            Verdict::Present(problem) => Some(problem),
+            Verdict::Unknown | Verdict::Superseded => None,
+        })
+    }
+
     /// Lists the causes of an object's problems with some codes.
     pub fn causes(&self, codes: &[Code], object: &str) -> Vec<String> {
         let all = codes.iter().filter_map(|code| self.causes.get(&code.key(object)));

@@ -23,8 +23,7 @@ pub(super) fn check(state: &State, view: View<'_>, findings: &mut Findings) {
     let mut lost = BTreeSet::new();
     for agent in view.cluster.agents.values() {
         let host = &*agent.description.hostname;
-        let cause =
-            |predicate: &str| format!("agent {} {predicate}", view.cluster.agent_text(agent.id));
+        let cause = |predicate: &str| format!("its agent {predicate}");
         if view.cluster.is_in_maintenance(agent.id) {
             findings.add(
                 Code::AGENT_MAINTENANCE
@@ -53,6 +52,9 @@ pub(super) fn check(state: &State, view: View<'_>, findings: &mut Findings) {
                 Code::AGENT_DISCONNECTED.of(host, &cause("is out of contact with the masters")),
             );
         }
+    }
+    if lost.is_empty() {
+        return;
     }
     // A host that has returned as a new agent has recovered, although its former id stays unreachable.
     for agent in view.cluster.agents.values().filter(|agent| agent.connection.is_connected()) {

@@ -15,6 +15,8 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
+use crate::cluster::feed;
+
 /// Positions in an update's UUID that encode the task's sequence number and its state.
 const COUNT: Range<usize> = 9..15;
 const STATE: usize = 15;
@@ -36,12 +38,13 @@ impl Agent {
         let hello = from_agent::Message::Hello(hello(number, resources));
         sender.send(codec::encode_to_leader(ToLeader::Base(hello))).await.expect("there is room");
         let messages: Encoded = Box::pin(ReceiverStream::new(messages));
-        let session = open_session(channel, rpc::session_request(messages)).await;
-        let mut directives = session.expect("a session").into_inner();
+        let session = open_session(channel.clone(), rpc::session_request(messages)).await;
+        let (headers, mut directives, _) = session.expect("a session").into_parts();
         let first = directives.message().await.expect("an answer");
         let Some(FromLeader::Base(to_agent::Message::Welcome(welcome))) = first else {
             panic!("{first:?} to agent {number}")
         };
+        tokio::spawn(feed::open(channel, &headers).await);
         Self { id: welcome.agent_id, sender, directives }
     }
 
@@ -84,7 +87,7 @@ fn hello(number: u32, resources: &str) -> Hello {
         version: rpc::VERSION,
         info: Some(AgentInfo {
             hostname: format!("agent-{number}"),
-            port: Some(5051),
+            port: Some(feed::http_port().into()),
             resources: protocol::resource::parse(resources, "*").expect("resources"),
             ..AgentInfo::default()
         }),

@@ -6,6 +6,7 @@ mod array;
 mod churn;
 mod emulation;
 mod failover;
+mod feed;
 mod jobs;
 mod launches;
 mod masters;
@@ -13,6 +14,7 @@ mod mesos;
 mod population;
 mod processes;
 mod queue;
+mod reads;
 mod recovery;
 mod scale;
 mod scheduler;
@@ -40,6 +42,8 @@ pub(crate) enum Benchmark {
     Ui(ui::Ui),
     /// Master memory and idle CPU per agent and task
     Scale(scale::Scale),
+    /// Master CPU for commands about one workload, with few and with many agents
+    Reads(reads::Reads),
     /// Master memory while tasks and frameworks complete
     Churn(churn::Churn),
     /// Master restart time
@@ -85,6 +89,7 @@ async fn dispatch(benchmark: Benchmark) {
         Benchmark::State(states) => states.run().await,
         Benchmark::Ui(ui) => ui.run().await,
         Benchmark::Scale(scale) => scale.run().await,
+        Benchmark::Reads(reads) => reads.run().await,
         Benchmark::Churn(churn) => churn.run().await,
         Benchmark::Recovery(recovery) => recovery.run().await,
         Benchmark::Services(latency) => latency.run().await,
