@@ -4,6 +4,7 @@
 //! The modules are layers, lowest first:
 //!
 //! - [`json`], `error`, [`schema`], `http`: requests, responses and JSON documents.
+//! - [`text`]: the values of flags and form fields.
 //! - [`permissions`]: who is an administrator, a viewer or an operator.
 //! - `task_access`: the tasks and frameworks that a principal's namespaces own.
 //! - `context`: the states that a request sees, and what its principal may view.
@@ -50,6 +51,7 @@ pub mod secrets;
 pub mod sharing;
 pub mod slots;
 mod task_access;
+pub mod text;
 
 pub use access::{
     authorize, authorize_adoption, authorize_any_change, authorize_destruction, is_foreign,

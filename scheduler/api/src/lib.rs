@@ -26,7 +26,7 @@ pub use scheduler_admission::frameworks;
 pub use scheduler_admission::{Attachment, NetworkMode, ReleaseParts, Translation};
 pub use scheduler_admission::{Context, Error, HeldPorts, Options, Request, Response, definition};
 pub use scheduler_admission::{
-    Relation, TaskAccess, authorize_any_change, authorize_task, images, permissions,
+    Relation, TaskAccess, authorize_any_change, authorize_task, images, permissions, text,
 };
 pub use scheduler_core::template;
 pub use views::operations::plan as operation_plan;

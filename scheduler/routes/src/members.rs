@@ -6,7 +6,7 @@ use crate::table::{self, WORKLOADS};
 /// The paths outside the table, by method: those of Mesos, Mesos-DNS, Marathon, Chronos and the web UI. The handler of each
 /// filters or authorizes by namespace. `*` is any method or one segment, and `**` is the rest of a path.
 const UNTYPED: &[(&str, &str)] = &[
-    ("POST", "/api/v1 /kill-task /ui/api/call /ui/api/kill"),
+    ("POST", "/api/v1 /kill-task /ui/api/call /ui/api/kill /ui/api/parse"),
     ("GET", "/state /state-summary /slaves /frameworks /tasks /roles /quota /weights"),
     ("GET", "/metrics/snapshot /takeover /held-agents /unhealthy-agents"),
     ("GET", "/v1/hosts/* /v1/services/* /v1/enumerate /v1/axfr /v1/version"),

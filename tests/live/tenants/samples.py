@@ -331,6 +331,7 @@ operator POST   /api/backups/reinstatements {"path": "zebra"}
 absent   DELETE /api/backups/copies/00000000
 admin    POST   /api/backups/moves {"host": "none"}
 member   DELETE /api/backups/transfers/1
+member   POST   /ui/api/parse [{"parser": "megabytes", "text": "4GB"}]
 member   GET    /ui/api/network
 member   GET    /ui/api/backups
 member   GET    /api/images

@@ -7,9 +7,10 @@ use anyhow::Context;
 use clap::{Args, Subcommand};
 use identity::api::NewToken;
 use routes::types::FrameworkGrant;
+use scheduler_admission::text::{Quantities, quantities};
 use serde::Serialize;
 
-use super::role::{Quantities, quantities, set_limits};
+use super::role::set_limits;
 use super::{Masters, block_on};
 use crate::client::Leader;
 use crate::say::say;

@@ -9,10 +9,11 @@ use clap::{Args, Subcommand, ValueEnum};
 use routes::types::{
     self, DefineNamespace, GrantedPorts, Member, MemberLevel, SetMember, SharedDirectory,
 };
+use scheduler_admission::text::{Quantities, quantities};
 use serde::Serialize;
 
 use super::details::{fields, section};
-use super::role::{Quantities, quantities, set_limits};
+use super::role::set_limits;
 use super::{Masters, block_on};
 use crate::client::Leader;
 use crate::say::say;

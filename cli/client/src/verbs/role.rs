@@ -9,8 +9,8 @@ use protocol::v1::master::call::{Type, UpdateQuota, UpdateWeights};
 use protocol::v1::master::response::{GetQuota, GetRoles};
 use protocol::v1::master::{Call, Response, call};
 use protocol::v1::quota::QuotaConfig;
-use protocol::v1::value::Scalar;
 use protocol::v1::{Resource, Role as WireRole, WeightInfo};
+use scheduler_admission::text::{Quantities, quantities};
 use serde::{Deserialize, Serialize};
 
 use super::{Masters, block_on};
@@ -78,9 +78,6 @@ struct Set {
     force: bool,
 }
 
-/// Amounts by name, written as `cpus:4;mem:1024`.
-pub(super) type Quantities = BTreeMap<String, Scalar>;
-
 /// Replaces the limits of a role's quota, and keeps its guarantees.
 pub(super) async fn set_limits(
     leader: &Leader,
@@ -90,17 +87,6 @@ pub(super) async fn set_limits(
     let (role, limit) = (role.to_owned(), Some(limits));
     let set = Set { role, weight: None, guarantee: None, limit, no_quota: false, force: false };
     set.apply(leader).await
-}
-
-pub(super) fn quantities(text: &str) -> Result<Quantities, String> {
-    let parts = text.split(';').map(str::trim).filter(|part| !part.is_empty());
-    let quantity = |part: &str| {
-        let form = || format!("'{part}' is not of the form name:amount");
-        let (name, amount) = part.split_once(':').ok_or_else(form)?;
-        let value = protocol::size_text::parse_amount(name, amount).ok_or_else(form)?;
-        Ok((name.trim().to_owned(), Scalar { value }))
-    };
-    parts.map(quantity).collect()
 }
 
 #[derive(Debug, PartialEq, Serialize)]

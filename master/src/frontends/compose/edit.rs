@@ -19,6 +19,8 @@ pub(super) struct Base<'a> {
     content: &'a Content,
     /// With the edited texts.
     pub(super) bundle: Bundle,
+    /// With the release's texts.
+    stored: Bundle,
     /// See [`compose::Target::is_lenient`].
     pub(super) is_lenient: bool,
 }
@@ -43,7 +45,7 @@ impl<'a> Base<'a> {
         let (release, mut bundle) = source::open(master, context, &project, Some(number))?;
         context.authorize_source(&project, release)?;
         bundle.name.clone_from(name);
-        let stored = bundle.documents.clone();
+        let stored = bundle.clone();
         for (name, text) in &edit.other_files {
             let path = bundle.documents.keys().find(|path| bundle.shown(path) == name).cloned();
             bundle.documents.insert(
@@ -54,8 +56,22 @@ impl<'a> Base<'a> {
             );
         }
         bundle.documents.extend(bundle.files.first().map(|main| (main.clone(), edit.file.clone())));
-        let is_lenient = !bundle.is_strict && bundle.has_texts(stored.values());
-        Ok(Some(Self { project, content: &release.content, bundle, is_lenient }))
+        let is_lenient = !bundle.is_strict && bundle.has_texts(stored.documents.values());
+        Ok(Some(Self { project, content: &release.content, bundle, stored, is_lenient }))
+    }
+
+    /// Rejects a changed key `name`, which would have no effect. A name that `-p` had overridden may stay.
+    pub(super) fn check_name(&self, edited: &Project) -> Result<(), Error> {
+        let declared = &edited.declared_name;
+        let is_unchanged =
+            || Project::from_bundle(&self.stored, "").is_ok_and(|it| it.declared_name == *declared);
+        if declared.is_empty() || *declared == edited.name || is_unchanged() {
+            return Ok(());
+        }
+        Err(Error::BadRequest(format!(
+            "an edit cannot rename {} to '{declared}'; deploy the file as a new application instead",
+            self.project
+        )))
     }
 
     fn template(&self, id: &str) -> Option<&'a Template> {

@@ -67,6 +67,7 @@ fn load(pasted: &ComposeFile, base: Option<&Base<'_>>) -> Result<Project, Error>
         None => Project::from_text(&pasted.file, pasted.name.clone(), &pasted.variables),
     };
     let project = loaded.map_err(|error| invalid(&[error]))?;
+    base.map_or(Ok(()), |base| base.check_name(&project))?;
     project
         .service_names
         .iter()

@@ -2,6 +2,7 @@
 
 mod actions;
 mod assets;
+mod fields;
 mod incidents;
 mod offer_reasons;
 pub(crate) mod offline;
@@ -40,7 +41,10 @@ pub(crate) async fn handle(master: &Arc<Master>, parts: &Parts, body: Bytes) -> 
     };
     let response = match (&parts.method, request.endpoint.as_str()) {
         (&Method::POST, "call" | "kill") => actions::handle(master, parts, &request, body).await,
-        (method, "call" | "kill") => Err(ApiError::MethodNotAllowed("POST", method.to_string())),
+        (&Method::POST, "parse") => fields::handle(master, &body),
+        (method, "call" | "kill" | "parse") => {
+            Err(ApiError::MethodNotAllowed("POST", method.to_string()))
+        }
         (&Method::GET, "status") => Ok(status::own(master, parts).await),
         (&Method::GET, "incidents") => Box::pin(incidents::handle(master, parts, request)).await,
         (&Method::GET, "why-not") => offer_reasons::handle(master, parts, request).await,

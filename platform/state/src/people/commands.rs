@@ -96,9 +96,8 @@ pub(crate) fn decide(
             let is_independent =
                 *is_administrator && token.kind == Kind::Token && !is_sso(&token.principal);
             if !is_own {
-                check_name(
-                    token.principal.strip_prefix(METRICS_PREFIX).unwrap_or(&token.principal),
-                )?;
+                let name = token.principal.strip_prefix(METRICS_PREFIX);
+                check_principal(name.unwrap_or(&token.principal)).map_err(invalid)?;
             }
             if !is_own && !is_independent || token.principal.starts_with("node:") {
                 return Err(invalid(format!(
@@ -159,7 +158,7 @@ fn valid<'a>(
 }
 
 /// Rejects a name that could be taken for a node, a group or a principal of single sign-on.
-fn check_name(name: &str) -> Result<(), Rejection> {
+pub fn check_principal(name: &str) -> Result<(), String> {
     let is_plain = |it: char| it.is_ascii_alphanumeric() || "._@-".contains(it);
     if name.starts_with(|it: char| it.is_ascii_alphanumeric())
         && name.chars().all(is_plain)
@@ -167,9 +166,9 @@ fn check_name(name: &str) -> Result<(), Rejection> {
     {
         return Ok(());
     }
-    Err(invalid(format!(
+    Err(format!(
         "a principal must start with a letter or digit, and have at most {NAME_BYTES_MAX} letters, digits and '._@-'"
-    )))
+    ))
 }
 
 fn is_text(text: &str) -> bool {

@@ -13,7 +13,7 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use statemachine::{Principal, Time};
 
-pub use self::commands::{Command, NewToken};
+pub use self::commands::{Command, NewToken, check_principal};
 pub(crate) use self::commands::{decide, revoke};
 pub(crate) use self::model::normalized;
 pub use self::model::{

@@ -62,6 +62,9 @@ pub(crate) fn list(frame: &Frame, request: &Request) -> Result<Value, Error> {
                     .map_or(Cell::Null, Cell::masked)
             }),
             ("workload", |_, (it, ..)| framework_workload(it).into()),
+            ("builtin", |frame, (it, ..)| {
+                usize::from(frame.scheduler.framework == Some(it.id)).into()
+            }),
             ("suppressed", |_, (it, ..)| roles(it.suppressed.iter())),
             ("tasks", |frame, (it, ..)| frame.state.tasks_of(it.id).count().into()),
             ("offers", |_, (it, ..)| it.offers.len().into()),

@@ -76,9 +76,25 @@ fn parse<B: DeserializeOwned>(body: &Value) -> Result<B, Error> {
         };
         let path: String = error.path().iter().map(segment).collect();
         // The message repeats a value of the wrong type.
-        let message: String = error.inner().to_string().chars().take(500).collect();
+        let message: String = in_json_terms(error.inner().to_string()).chars().take(500).collect();
         Error::invalid(if path.is_empty() { "/".into() } else { path }, message)
     })
+}
+
+/// Replaces the Rust type at the end of a message of serde's.
+fn in_json_terms(message: String) -> String {
+    let Some((found, expected)) = message.rsplit_once(", expected ") else { return message };
+    let expected = match expected {
+        "u8" => "a whole number from 0 to 255",
+        "u16" => "a whole number from 0 to 65535",
+        "u32" | "u64" | "usize" => "a whole number of at least 0",
+        "i32" | "i64" => "a whole number",
+        "f64" => "a number",
+        "a sequence" => "a list",
+        _ if expected.starts_with("struct ") => "an object",
+        _ => return message,
+    };
+    format!("{found}, expected {expected}")
 }
 
 fn has_nul(value: &Value) -> bool {

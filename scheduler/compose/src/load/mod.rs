@@ -62,6 +62,8 @@ pub struct Project {
     pub name: String,
     /// Whether a flag, a variable or a file gives the name. Otherwise it is that of the directory.
     pub is_named: bool,
+    /// The value of the key `name`, which a given name overrides. It is empty without that key.
+    pub declared_name: String,
     /// What relative paths started from.
     pub directory: String,
     /// The enabled services and what they use, in the long syntax.
@@ -143,6 +145,7 @@ impl Project {
         let mut model = loader.project(files, &scope)?;
         add_items(&mut model, options, &scope.directory, &mut loader)?;
         complete(&mut model, PROJECT)?;
+        let declared_name = model.str_of("name").to_owned();
         *model.entry("name") = model.place.text(&name);
         normalize::normalize(&mut model, &scope.variables, &mut loader.growth)?;
         let service_names = model.entries_of("services").map(|(it, _)| it.to_owned()).collect();
@@ -169,6 +172,7 @@ impl Project {
         Ok(Self {
             name,
             is_named,
+            declared_name,
             directory,
             model,
             service_names,
@@ -315,8 +319,9 @@ fn project_name(
         .map(|(text, is_given)| (normalize(text), is_given))
         .into_iter()
         .find(|(it, _)| !it.is_empty());
+    let remedy = if loader.texts.is_some() { "enter a project name" } else { "pass -p NAME" };
     name.ok_or_else(|| {
-        Diagnostic::general("the project has no name; add the key `name`, or pass -p NAME")
+        Diagnostic::general(format!("the project has no name; add the key `name`, or {remedy}"))
     })
 }
 

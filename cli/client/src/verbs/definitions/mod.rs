@@ -11,7 +11,7 @@ mod source;
 mod template;
 
 use routes::types::Victim;
-use scheduler_core::template::{Amount, Seconds};
+pub(super) use scheduler_admission::text::{amount, megabytes, number, pair, seconds};
 use serde_json::Value;
 use task_usage::names::short_name;
 
@@ -31,34 +31,6 @@ pub(super) fn text(value: &Value) -> &str {
 /// Reads a list of a Marathon or Chronos document.
 pub(super) fn items(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
-}
-
-/// Parses a flag's `KEY=VALUE`.
-pub(super) fn pair(text: &str) -> Result<(String, String), &'static str> {
-    text.split_once('=')
-        .map(|(key, value)| (key.to_owned(), value.to_owned()))
-        .ok_or("expected KEY=VALUE")
-}
-
-/// Parses a flag's number. JSON has no NaN or infinity, and would send them as an absent field.
-pub(super) fn number(text: &str) -> Result<f64, &'static str> {
-    text.parse().ok().filter(|it: &f64| it.is_finite()).ok_or("expected a number")
-}
-
-/// Parses a flag's amount of a resource.
-pub(super) fn amount(text: &str) -> Result<Amount, String> {
-    number(text)?.try_into()
-}
-
-/// Parses a flag's size. A plain number is in megabytes.
-pub(super) fn megabytes(text: &str) -> Result<Amount, String> {
-    number(text).or_else(|_| protocol::size_text::parse_megabytes(text))?.try_into()
-}
-
-/// Parses a flag's duration.
-pub(super) fn seconds(text: &str) -> Result<Seconds, String> {
-    let duration = protocol::duration_text::parse(text).map_err(|error| error.to_string())?;
-    duration.as_secs_f64().try_into().map_err(|_| "must be at most one year".into())
 }
 
 /// Warns about the unknown fields of a document.

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use anyhow::anyhow;
+use scheduler_admission::text::constraint;
 use scheduler_core::template::{
-    Command, Container, Image, Placement, Resources, Rule, Runtime, Template, Variable,
+    Command, Container, Image, Placement, Resources, Runtime, Template, Variable,
 };
 
 /// Builds a container that runs a shell command, or else the image's entrypoint.
@@ -32,8 +33,7 @@ pub(crate) fn placement(
     constraints: &[String],
 ) -> anyhow::Result<Placement> {
     let parse = |text: &String| {
-        Rule::of_parts(&text.splitn(3, ':').collect::<Vec<_>>())
-            .map_err(|_| anyhow!("invalid --constraint {text}: expected FIELD:OPERATOR[:VALUE]"))
+        constraint(text).map_err(|cause| anyhow!("invalid --constraint {text}: {cause}"))
     };
     let constraints = constraints.iter().map(parse).collect::<anyhow::Result<_>>()?;
     Ok(Placement { role: role.map(Into::into), priority, constraints, ..Placement::default() })

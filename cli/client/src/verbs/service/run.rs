@@ -255,7 +255,7 @@ impl Run {
 pub(super) fn http_probe(path: &str, host: Option<String>) -> Probe {
     Probe::Http {
         port: PortReference::Index(0),
-        path: if path.starts_with('/') { path.to_owned() } else { format!("/{path}") },
+        path: scheduler_admission::text::http_path(path),
         host,
         tls: false,
         ipv6: false,

@@ -188,10 +188,7 @@ impl FromStr for VolumeFlag {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let (place, size) = text.rsplit_once('=').ok_or("expected NAME=MB or /PATH=MB")?;
-        let size = size
-            .parse()
-            .or_else(|_| protocol::size_text::parse(size).map(|bytes| bytes.div_ceil(1 << 20)));
-        let size = size.map_err(|_| "the size must be a whole number of MB, or have a unit")?;
+        let size = scheduler_admission::text::volume_size(size)?;
         let (name, path) = match place.split_once(':') {
             _ if place.starts_with('/') => (template::Volume::name_for(place), Some(place)),
             Some((name, path)) if path.starts_with('/') => (name.to_owned(), Some(path)),
