@@ -1,7 +1,7 @@
 // Fetches and polls the master's API.
 import { createContext } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import type { Problem } from "./responses";
+import type { InvalidField, Problem } from "./responses";
 import { encode, type Params, route } from "./router";
 import { sessionHeader } from "./session";
 import type { Status } from "./types";
@@ -12,14 +12,19 @@ const READ_TIMEOUT_MS = 30_000;
 export const StatusContext = createContext<Status | undefined>(undefined);
 
 export class ApiError extends Error {
+  /** Whether a running deployment is in the way. */
+  readonly isLocked: boolean;
+  readonly details: InvalidField[];
+
   /** `status` is 0 if there was no response. */
   constructor(
     readonly status: number,
     message: string,
-    /** Whether a running deployment is in the way. */
-    readonly isLocked = false,
+    { code, details = [] }: Partial<Problem> = {},
   ) {
     super(message);
+    this.isLocked = code === "locked";
+    this.details = details;
   }
 }
 
@@ -51,9 +56,9 @@ export async function send(target: string, init: RequestInit): Promise<Response>
 function errorOf({ status, statusText }: Response, body: string): ApiError {
   try {
     const problem: Partial<Problem> = JSON.parse(body);
-    if (problem.code === "locked") return new ApiError(status, "Another deployment has started. Review the change again.", true);
+    if (problem.code === "locked") return new ApiError(status, "Another deployment has started. Review the change again.", problem);
     const details = problem.details?.map(({ path, errors }) => `${path}: ${errors.join(", ")}`).join("\n");
-    return new ApiError(status, details || problem.message || statusText);
+    return new ApiError(status, details || problem.message || statusText, problem);
   } catch {
     return new ApiError(status, body || statusText);
   }

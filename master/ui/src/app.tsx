@@ -3,9 +3,11 @@ import { Fragment, render, type VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { POLL_MS, StatusContext, useApi } from "./api";
 import { useMay } from "./components/action";
+import { ClosedDrafts } from "./components/draft";
 import { useIncidents } from "./components/incidents";
 import { isReturning, SignIn, SignOut } from "./components/signin";
 import { SPANS, Timeline } from "./components/timeline";
+import { drafts, setPrincipal } from "./drafts";
 import { CurrentPage, PAGES } from "./pages/routes";
 import { link, route } from "./router";
 import { sessionKey } from "./session";
@@ -38,7 +40,7 @@ function useFailover(isDown: boolean, masters: string[]): void {
       const origin = await Promise.any(masters.slice(1).map(probe)).catch(() => undefined);
       if (cancelled) return;
       // Another master's page would lose what the user has typed.
-      if (origin && !document.querySelector("dialog[open], [data-unsaved]")) location.replace(`${origin}/${location.hash}`);
+      if (origin && !drafts.size && !document.querySelector("dialog[open]")) location.replace(`${origin}/${location.hash}`);
       else timer = setTimeout(attempt, POLL_MS);
     };
     // One more poll comes first, in case the failure was brief.
@@ -114,6 +116,9 @@ function App({ theme }: { theme: string }): VNode {
   const { data: report } = useIncidents({ evidence: "false", minute: Math.floor(now / 60_000) }, mayAudit);
   const [isSigningIn, setSigningIn] = useState(isReturning);
   if (isSigningIn || error?.status === 401 || (error?.status === 403 && sessionKey())) return <SignIn rejection={error} />;
+  if (status) setPrincipal(status.principal);
+  // Until the principal is known, a draft may be another one's.
+  const isReady = !!status || !drafts.size;
   return (
     <StatusContext.Provider value={status}>
       <button class="skip" onClick={() => document.querySelector("main")?.focus()}>
@@ -130,7 +135,7 @@ function App({ theme }: { theme: string }): VNode {
         <main class="stack" tabIndex={-1}>
           {error && (
             <p class="notice warn" role="status">
-              <b>Reconnecting.</b> {error.message}
+              <b>Reconnecting.</b> {error.message} {drafts.size > 0 && "The page stays with this master while it has unsaved input."}
             </p>
           )}
           {!error && status && !status.leader && !status.read_only && (
@@ -138,7 +143,8 @@ function App({ theme }: { theme: string }): VNode {
               <b>No leader is elected.</b> This is the last committed state, and actions are disabled.
             </p>
           )}
-          <CurrentPage key={route().path.join("/")} {...period} />
+          {isReady && <ClosedDrafts />}
+          {isReady && <CurrentPage key={route().path.join("/")} {...period} />}
         </main>
       </div>
     </StatusContext.Provider>

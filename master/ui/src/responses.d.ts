@@ -489,7 +489,7 @@ export type JobSummary = {
   usage: JobUsage;
 };
 export type JobUsage = { attempts: number; cpuSeconds: number; peakMemoryBytes: number; };
-export type Jobs = { jobs: Array<JobSummary>; };
+export type Jobs = { details?: Array<Job>; jobs: Array<JobSummary>; };
 export type JoinToken = { expires_ms: number; id: string; role: Role; token?: string | null; };
 export type KeptCopies = { copies: Array<KeptCopy>; unlistedHosts: Array<string>; };
 export type KeptCopy = {
@@ -1014,7 +1014,7 @@ export type ServiceSummary = {
   version: string;
   waiting: number;
 };
-export type Services = { services: Array<ServiceSummary>; };
+export type Services = { details?: Array<Service>; services: Array<ServiceSummary>; };
 export type SharedDirectory = { path: string; readOnly: boolean; };
 export type Shortfall = { offered: number; resource: string; };
 export type Skip = { cause: SkipCause; count: number; first: string; };

@@ -31,6 +31,11 @@ export function groupOf(id: string): string {
   return id.slice(0, id.lastIndexOf("/"));
 }
 
+/** Returns the group that a job's name starts with, as `shop.backup` does with `/shop`, or else nothing. */
+export function groupOfJob(name: string): string {
+  return /^([a-z0-9][a-z0-9_-]*\.)+[^.]+$/.test(name) ? groupOf(`/${name.replaceAll(".", "/")}`) : "";
+}
+
 /** Returns what the ids of a service's tasks start with, or with a group, those of all its services. */
 export function taskPrefix(id: string): string {
   return segments(id).join("_");

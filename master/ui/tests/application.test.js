@@ -53,6 +53,11 @@ test("an administrator creates a namespace, and adds, changes and removes member
   const act = (name, label) => page.getByRole("row").filter({ hasText: name }).getByRole("button", { name: label }).click();
   await add("Add administrator", "ops");
   await add("Create namespace", "team");
+  await button("Create namespace").click();
+  await page.locator("dialog [name=name]").fill("team");
+  await button("Confirm").click();
+  await see("exists already", "dialog");
+  await button("Cancel").click();
   for (const name of [OPERATOR, VIEWER, "group:support"]) await add("Add member", name);
   await act(OPERATOR, "Change");
   await page.getByRole("radio", { name: "Operator" }).check();
@@ -82,6 +87,8 @@ test("an operator edits the stored file, reviews the plan, deploys it and rolls 
   await review({ file: FILE.replace("scale", "scael") });
   await see(/:5: .*scael/);
   await checkLayout("application-edit");
+  await review({ file: FILE.replace("name: shop", "name: store") });
+  await see("cannot rename /team/shop to 'store'");
   await review({ file: FILE.replace("shop:", "store:"), variables: "TAG=2" });
   await see("store:2", ".plan");
   assert.equal((await web()).image, "shop:1");

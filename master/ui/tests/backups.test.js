@@ -82,6 +82,12 @@ test("an operator restores a backup, puts back the replaced data, and deletes a 
   assert.deepEqual(readdirSync(`${cluster.dir}/alpha/volumes/.replaced`), []);
 });
 
+test("an operator backs up the namespace now", { skip }, async (context) => {
+  const { page, change } = await open(context, OPERATOR, "history");
+  await change("Back up now", {});
+  await page.locator("main code").nth(1).waitFor();
+});
+
 test("a viewer sees the backups on a phone, and cannot restore them", { skip }, async (context) => {
   const { page, see, button, checkLayout } = await open(context, VIEWER, "history", PHONE);
   await see(VOLUME, "table");

@@ -30,17 +30,25 @@ test("a service is created, scaled, edited, rolled back and removed", async () =
   await page.goto(`${origin}/#/services`);
   await follow("Create");
   await review({ id: "Web", command: "true" });
-  await see(/id: each segment/);
+  await see(/^Id: each segment/);
+  await review({ instances: "1.5", mem: "lots", environment: "A=1\nB" });
+  await see(/^Instances: expected a whole number\sMemory: invalid size 'lots'.*\sEnvironment: line 2: expected KEY=VALUE/);
+  assert.equal(await page.locator("[aria-invalid]").count(), 3);
   await checkLayout("create");
-  await review({ id: "/prod/web", command: "exec sleep 300 # <b>old</b>", environment: "MODE=a=b", constraints: "rack:IS:a" });
+  await review({ instances: "1", mem: "0.25GB", environment: "MODE=a=b", constraints: "rack:LIEK:a", id: "/prod/web" });
+  await see(/^Constraints: /);
+  await review({ command: "exec sleep 300 # <b>old</b>", constraints: "rack:IS:a" });
   await confirm();
   await see("1 of 1 serving");
   await change("Scale", { instances: "2" });
   await see("2 of 2 serving");
   await checkLayout("service");
   const { spec } = await (await cluster.fetch("/api/workloads/services/prod/web")).json();
-  assert.deepEqual([spec.template.containers[0].environment, spec.update.deadline], [{ MODE: "a=b" }, 600]);
+  const [{ environment, resources }] = spec.template.containers;
+  assert.deepEqual([environment, resources.mem, spec.update.deadline], [{ MODE: "a=b" }, 256, 600]);
   await follow("Edit");
+  await review({ definition: JSON.stringify({ ...spec, instances: "two" }) });
+  await see('instances: invalid type: string "two", expected a whole number');
   await review({ definition: "id: /prod/web\ncmd: 'true'\ncpus: 400\ncomment: x" });
   await see(/unknown field \/?.*comment/);
   await see(/short of cpus/);
@@ -65,7 +73,7 @@ test("a service is created, scaled, edited, rolled back and removed", async () =
 
 test("jobs show their next times, runs and dependencies", async () => {
   await page.goto(`${origin}/#/create/job`);
-  await review({ name: "backup", command: "echo done", schedule: "0 3 1 1 *", zone: "Asia/Tokyo" });
+  await review({ name: "backup", command: "echo done", schedule: "0 3 1 1 *", timeZone: "Asia/Tokyo" });
   await confirm();
   await see("Asia/Tokyo");
   await see(/-12-31 18:00:00/, ".properties");
@@ -102,6 +110,50 @@ test("a run gets parameters, shows its failed indexes with their logs, and repea
   await page.goto(`${origin}/#/`);
   await page.getByRole("row", { name: "render-1.1" }).first().getByRole("link", { name: "render", exact: true }).click();
   await see(/^render$/, "h1");
+});
+
+test("typed text survives a link, Back and a closed dialog, and an edit keeps its version", async () => {
+  const field = (name) => page.locator(`main [name=${name}]`);
+  await page.goto(`${origin}/#/jobs/report`);
+  await button("Start").click();
+  await field("arguments").fill("--all");
+  await page.keyboard.press("Escape");
+  await button("Start").click();
+  assert.equal(await field("arguments").inputValue(), "--all");
+  await button("Cancel").click();
+  await follow("Edit");
+  const edited = `${await field("definition").inputValue()}count: 2\n`;
+  await field("definition").fill(edited);
+  await page.goBack();
+  await change("Suspend");
+  await button("Menu").click();
+  await page.getByRole("link", { name: "Queue" }).click();
+  await see("Your unsaved input returns");
+  await checkLayout("draft");
+  await follow("Edit report");
+  await see("was changed after you opened the editor");
+  assert.equal(await field("definition").inputValue(), edited);
+  await follow("Cancel");
+  await see(/^report$/, "h1");
+  assert.equal(await page.getByText("unsaved input").count(), 0);
+});
+
+test("the built-in framework cannot be torn down, and a moment is neither guessed nor in the future", async () => {
+  const { framework_id } = await cluster.row("frameworks", { name: "marathon" });
+  await page.goto(`${origin}/#/frameworks/${framework_id}`);
+  await see("Allocated");
+  assert.equal(await button("Tear down").count(), 0);
+  await button("Timeline").click();
+  const goTo = async (text, expected) => {
+    await page.locator(".moment").fill(text);
+    await page.locator(".moment").press("Enter");
+    await see(expected, ".timeline");
+  };
+  await goTo("5.1.2027", "'5.1.2027' is neither an index, nor a time");
+  await goTo("2999-01-01 10:00", "is in the future");
+  await goTo("1s ago", "Viewing the past");
+  assert.match(page.url(), /at=\d+$/);
+  await button("Timeline").click();
 });
 
 test("the queue shows waiting work with its reason", async () => {
@@ -181,7 +233,7 @@ test("a drain shows its rejection, its plan and its wait, and is cancelled", asy
   await button("Drain").click();
   await see("/prod/last cannot run on another host", "dialog");
   assert.ok(await button("Confirm").isDisabled());
-  await page.locator("dialog [name=grace]").fill("600");
+  await page.locator("dialog [name=grace]").fill("10m");
   await see("/prod/last goes offline", "dialog");
   await checkLayout("drain");
   await confirm();

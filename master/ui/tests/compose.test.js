@@ -59,6 +59,18 @@ test("a pasted file is planned, and then deployed with its secret and its config
   assert.deepEqual(problems, []);
 });
 
+test("a project with only a scheduled job is listed and removed as an application", async (context) => {
+  const { page, see, follow, change } = await visit(browser, "ops", DESKTOP, []);
+  context.after(() => page.close());
+  const created = await post("", { name: "nightly", file: "services: {sum: {image: a, x-mesolith: {schedule: '0 3 1 1 *'}}}" });
+  assert(created.status < 300, created.text);
+  await page.goto(`http://${cluster.masters[0]}/#/applications`);
+  await follow("/nightly");
+  await see("nightly.sum", "table");
+  await change("Remove application", {});
+  await until(async () => !(await read("jobs")).jobs.length);
+});
+
 test("a plan is not applied once the project has changed", async () => {
   const body = { file: "services: {web: {image: 'shop:2'}}", removeOrphans: true };
   const { version } = JSON.parse((await post("dryRun=true&force=true", body)).text);

@@ -6,8 +6,8 @@ import { Scheduler } from "./scheduler.js";
 
 /** The pages that need no id and no preparation. */
 const PATHS = [
-  ...["applications", "services", "deployments", "jobs", "queue", "secrets", "create/service", "create/job", "create/compose"],
-  ...["frameworks", "tasks", "agents", "roles", "reservations", "maintenance", "audit", "changes", "log"],
+  ...["applications", "services", "deployments", "jobs", "queue", "secrets", "backups", "members", "create/service", "create/job", "create/compose"],
+  ...["frameworks", "tasks", "agents", "roles", "reservations", "maintenance", "incidents", "audit", "changes", "log"],
 ];
 
 const directory = process.argv[2];
@@ -50,6 +50,8 @@ async function populate() {
     { name: "train", timeLimit: 3600, concurrentRuns: 3, template: template(idle, { resources: { cpus: 3, mem: 512 } }) },
   ];
   await send("PUT", "jobs", { jobs });
+  await send("PUT", "administrators/ops");
+  await send("PUT", "namespaces/team", { members: [{ name: "ann", level: "operator" }, { name: "group:support", level: "viewer" }] });
   await send("PUT", "secrets/shop/password", "value");
   for (const name of ["shop.backup", "resize"]) await send("POST", `jobs/${name}/start`);
   await settled();
@@ -108,6 +110,7 @@ async function capture(suffix, viewport, colorScheme, { scheduler, deployment, f
     ],
     remove: ["/services/shop/db", () => button("Remove").click()],
     job: ["/jobs/resize"],
+    quota: ["/roles", () => button("Set quota").click()],
     ...Object.fromEntries(PATHS.map((path) => [path.replace("/", "-"), [`/${path}`]])),
     framework: [framework],
     "why-no-offer": [`${framework}?tab=why`],
@@ -133,8 +136,12 @@ async function capture(suffix, viewport, colorScheme, { scheduler, deployment, f
     await prepare?.().catch((error) => problems.push(`${name}: ${error.message}`));
     await page.getByText(/^(Loading|Reading the history)…$/).first().waitFor({ state: "detached" });
     await page.evaluate("scrollTo(0, 0)");
+    // The sidebar is as high as the window, so the manual's pictures take a window as high as the page.
+    const isPublished = !suffix && ["overview", "deployment"].includes(name);
+    if (isPublished) await page.setViewportSize({ ...viewport, height: await page.evaluate("document.documentElement.scrollHeight") });
     await page.screenshot({ path: `${directory}/${name}${suffix}.png`, fullPage: true });
-    await page.keyboard.press("Escape");
+    await page.setViewportSize(viewport);
+    if (await page.locator("dialog").isVisible()) await button("Cancel").click();
   }
   await page.close();
 }
@@ -142,8 +149,9 @@ async function capture(suffix, viewport, colorScheme, { scheduler, deployment, f
 try {
   mkdirSync(directory, { recursive: true });
   const ids = await populate();
-  await capture("", DESKTOP, "light", ids);
-  await capture("-phone", PHONE, "dark", ids);
+  for (const [device, viewport] of Object.entries({ "": DESKTOP, "-phone": PHONE })) {
+    for (const [theme, scheme] of Object.entries({ "": "light", "-dark": "dark" })) await capture(device + theme, viewport, scheme, ids);
+  }
 } finally {
   await browser.close();
   await cluster.stop();

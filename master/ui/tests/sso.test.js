@@ -88,6 +88,12 @@ test("the web UI signs in with the provider, keeps its session from scripts and 
   await authenticate(page, "ann");
   await page.getByText("Signed in as sso:ann@example.org").waitFor();
   assert.equal(page.url(), `http://${followers[0]}/#/agents`);
+  await page.goto(`http://${followers[0]}/#/create/job`);
+  await page.locator("[name=command]").fill("typed");
+  await admin("token", "revoke", "--principal=sso:ann@example.org");
+  await page.getByRole("button", { name: "single sign-on" }).click();
+  assert.equal(await page.locator("[name=command]").inputValue(), "typed");
+  await page.getByRole("link", { name: "Cancel" }).click();
 
   const cookie = (await page.context().cookies()).find((it) => it.name.startsWith("mesolith-"));
   assert.deepEqual([cookie.httpOnly, cookie.sameSite], [true, "Strict"]);
@@ -103,7 +109,7 @@ test("the web UI signs in with the provider, keeps its session from scripts and 
   assert(!(await page.context().cookies()).some((it) => it.name === cookie.name));
 });
 
-test("the web UI signs in with a token or a password, and a revocation signs it out", async () => {
+test("the web UI signs in with a token or a password, and a revocation signs it out but keeps its input", async () => {
   const page = await newPage();
   await page.goto(`http://${followers[1]}/?code=forged&state=forged`);
   await page.getByRole("alert").getByText("not started in this tab").waitFor();
@@ -114,12 +120,22 @@ test("the web UI signs in with a token or a password, and a revocation signs it 
   };
   await submit("", await admin("token", "create", "carol"));
   await page.getByText("Signed in as carol").waitFor();
-  await admin("token", "revoke", "--principal=carol");
-  await page.getByRole("alert").getByText("session has ended").waitFor();
+  await page.goto(`http://${followers[1]}/#/create/compose`);
+  const file = page.locator("[name=file]");
+  await file.fill("name: mine");
+  const revoke = async () => {
+    await admin("token", "revoke", "--principal=carol");
+    await page.getByRole("alert").getByText("session has ended").waitFor();
+  };
+  await revoke();
+  await submit("", await admin("token", "create", "carol"));
+  assert.equal(await file.inputValue(), "name: mine");
+  await revoke();
   await submit("ops", "wrong");
   await page.getByRole("alert").getByText("is wrong").waitFor();
   await submit("ops", SECRET);
   await page.getByText("Signed in as ops").waitFor();
+  assert.deepEqual([await file.inputValue(), await page.evaluate("sessionStorage.length")], ["", 0]);
 });
 
 test("the CLI signs in with a redirect to the loopback interface, unless no group of the user is allowed", async () => {

@@ -190,7 +190,14 @@ test("a follower's page edits quota and weights, and explains missing offers", a
   const row = page.getByRole("row", { name: "eng/web" });
   await confirm("Weight", { weight: "2.5" }, row);
   await see(/^2.5$/);
-  await confirm("Quota", { limits: "cpus:1;mem:512" }, row);
+  await row.getByRole("button", { name: "Quota" }).click();
+  for (const [limits, error] of Object.entries({ "cpus=1": "Limits: 'cpus=1' is not of the form", "cpu:2": "No agent has the resource 'cpu'" })) {
+    await page.locator("dialog [name=limits]").fill(limits);
+    await page.getByRole("button", { name: "Confirm" }).click();
+    await see(error, "dialog");
+  }
+  await page.getByRole("button", { name: "Cancel" }).click();
+  await confirm("Quota", { limits: "cpus:1;mem:0.5GB" }, row);
   await see("mem:512");
   await confirm("Set quota", { role: "eng/web", limits: "disk:64" }, page);
   await see("disk:64");
@@ -248,7 +255,7 @@ test("kill, drain, reactivate and tear down", async () => {
   await confirm("Kill task");
   await seeOnRefresh("because an operator requested a kill");
   await follow("node-1");
-  await confirm("Drain", { grace: "1" });
+  await confirm("Drain", { grace: "1s" });
   await confirm("Reactivate");
   await see("Active", ".heading");
   await open(`/frameworks/${framework}`);

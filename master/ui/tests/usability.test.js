@@ -95,6 +95,9 @@ test("an exhausted quota is named with its author", async () => {
   await open(`/frameworks/${framework}?tab=why`);
   await see("Limit", "td");
   await see(/consumes 1 of its limit of 1 cpus, set by ops at /);
+  await open("/roles");
+  await see("mem:4096", "table");
+  assert(await page.locator(".scroll").evaluate((it) => it.scrollWidth <= it.clientWidth), "the actions are out of view");
 });
 
 test("audit filters accept names and report unknown ones", async () => {
@@ -134,7 +137,7 @@ test("a phone shows every navigation link in its menu, and every state and detai
     await page.getByRole("button", { name: "Menu" }).click();
     const links = await page.getByRole("navigation", { name: "Pages" }).getByRole("link").all();
     assert.deepEqual(await Promise.all(links.map(fits)), Array(19).fill(true), view);
-    for (const heading of await page.getByRole("columnheader", { name: /^(State|Verdict)/ }).all()) assert(await fits(heading), view);
-    for (const cell of await page.locator("td:is([data-label=Reason], [data-label=Details]):visible").all()) assert(await fits(cell), view);
+    const right = await page.locator(".list td").evaluateAll((cells) => Math.max(0, ...cells.map((it) => it.getBoundingClientRect().right)));
+    assert(right <= PHONE.width, view);
   }
 });

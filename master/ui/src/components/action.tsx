@@ -1,15 +1,12 @@
 // A button that changes the cluster after confirmation. It is hidden in the past, for a journal copy, and without permission.
-import type { ComponentChildren, VNode } from "preact";
+import { type ComponentChildren, createContext, type VNode } from "preact";
 import { useContext, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { StatusContext } from "../api";
+import { discardDraft } from "../drafts";
 import { route } from "../router";
 import type { Ability } from "../types";
-
-export type Form = Record<string, string>;
-
-export function values(form: HTMLFormElement): Form {
-  return Object.fromEntries(new FormData(form)) as Form;
-}
+import { DraftForm } from "./draft";
+import { Failure, type Form, type Parsed, read, useAttempt } from "./form";
 
 /** Returns whether the page shows the present of a running cluster. */
 export function useIsLive(): boolean {
@@ -24,14 +21,34 @@ export function useMay(): (ability: Ability, name?: string) => boolean {
     !may || may[ability] || (name !== undefined && may.namespaces.some((it) => !name || name.replace(/^\//, "").split(/[/.]/)[0] === it));
 }
 
-export function Opener({ label, danger, dialog }: { label: string; danger?: boolean; dialog: (close: () => void) => VNode }): VNode | null {
+interface OpenerProps {
+  label: string;
+  subject: string;
+  danger?: boolean;
+  /** `close` discards the input. */
+  dialog: (close: () => void) => VNode;
+}
+
+/** `hide` keeps the input as a draft. */
+const OpenedContext = createContext({ id: "", label: "", title: "", hide: (): void => {} });
+
+export function Opener({ label, subject, danger, dialog }: OpenerProps): VNode | null {
   // The dialog keeps the props it was opened with, even if polling brings a newer version or moves another row under it.
   const [opened, setOpened] = useState<VNode>();
   const leader = useContext(StatusContext)?.leader;
   if (!useIsLive()) return null;
+  const open = (): void => {
+    const [title, hide] = [`${label}: ${subject}`, (): void => setOpened(undefined)];
+    const id = `${route().path.join("/")} ${title}`;
+    const close = (): void => {
+      discardDraft(id);
+      hide();
+    };
+    setOpened(<OpenedContext.Provider value={{ id, label, title, hide }}>{dialog(close)}</OpenedContext.Provider>);
+  };
   return (
     <>
-      <button class={danger ? "danger" : ""} disabled={!leader} onClick={() => setOpened(dialog(() => setOpened(undefined)))}>
+      <button class={danger ? "danger" : ""} disabled={!leader} onClick={open}>
         {label}
       </button>
       {opened}
@@ -39,34 +56,21 @@ export function Opener({ label, danger, dialog }: { label: string; danger?: bool
   );
 }
 
-interface DialogProps {
-  label: string;
-  subject: string;
-  close: () => void;
-  submit: (form: HTMLFormElement) => void;
-  children: ComponentChildren;
-}
-
-export function Dialog({ label, subject, close, submit, children }: DialogProps): VNode {
-  const dialog = useRef<HTMLDialogElement>(null);
+/** The dialog of an `Opener`. */
+export function Dialog({ submit, children }: { submit: (form: HTMLFormElement) => void; children: ComponentChildren }): VNode {
+  const [dialog, { id, label, title, hide }] = [useRef<HTMLDialogElement>(null), useContext(OpenedContext)];
   useLayoutEffect(() => {
     const element = dialog.current;
     element?.showModal();
     // Closing returns the focus to the button.
     return () => element?.close();
   }, []);
-  const onSubmit = (event: SubmitEvent): void => {
-    event.preventDefault();
-    submit(event.target as HTMLFormElement);
-  };
   return (
-    <dialog ref={dialog} onClose={close} aria-label={label}>
-      <form onSubmit={onSubmit}>
-        <h2>
-          {label}: {subject}
-        </h2>
+    <dialog ref={dialog} onClose={hide} aria-label={label}>
+      <DraftForm id={id} title={title} submit={submit} isTextOnly>
+        <h2>{title}</h2>
         {children}
-      </form>
+      </DraftForm>
     </dialog>
   );
 }
@@ -77,7 +81,7 @@ interface Props {
   danger?: boolean;
   /** Without it, the caller has checked the permission. */
   needs?: Ability;
-  run: (form: Form) => Promise<unknown>;
+  run: (form: Form, parsed: Parsed) => Promise<unknown>;
   children: ComponentChildren;
 }
 
@@ -86,25 +90,18 @@ export function Action(props: Props): VNode | null {
   return !props.needs || may(props.needs) ? <Opener {...props} dialog={(close) => <Confirmation {...props} close={close} />} /> : null;
 }
 
-function Confirmation({ label, subject, danger, run, children, close }: Props & { close: () => void }): VNode {
-  const [state, setState] = useState<{ busy?: boolean; error?: string }>({});
-  const submit = (form: HTMLFormElement): void => {
-    setState({ busy: true });
-    run(values(form)).then(close, (error: Error) => setState({ error: error.message }));
-  };
+function Confirmation({ danger, run, children, close }: Props & { close: () => void }): VNode {
+  const { busy, error, attempt } = useAttempt();
+  const submit = (form: HTMLFormElement): void => attempt(async () => run(...(await read(form))).then(close), form);
   return (
-    <Dialog label={label} subject={subject} close={close} submit={submit}>
+    <Dialog submit={submit}>
       {children}
-      {state.error && (
-        <p class="notice bad" role="alert">
-          {state.error}
-        </p>
-      )}
+      <Failure error={error} />
       <div class="end">
         <button type="button" onClick={close}>
           Cancel
         </button>
-        <button class={danger ? "primary danger" : "primary"} disabled={state.busy}>
+        <button class={danger ? "primary danger" : "primary"} disabled={busy}>
           Confirm
         </button>
       </div>

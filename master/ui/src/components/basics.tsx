@@ -18,6 +18,13 @@ export function tone(state: string): string {
   return TONES.find(([, pattern]) => pattern.test(state))?.[0] ?? "";
 }
 
+/** Shows a message of the master as a sentence, with its commands and keys as code. */
+export function prose(text?: string | null, isStart = true): Children {
+  if (!text) return null;
+  const parts = (isStart ? sentence(text) : text).split(/`([^`\n]+)`/);
+  return parts.map((part, i) => (i % 2 ? <code key={i}>{part}</code> : part));
+}
+
 export function Badge({ state }: { state: string }): VNode {
   return <span class={`badge ${tone(state)}`}>{title(state).replace("-", " ")}</span>;
 }
@@ -88,10 +95,10 @@ export function Load<T>({ result, missing, children }: { result: Result<T>; miss
     <div class="load" aria-busy={loading}>
       {error &&
         (error.status === 404 ? (
-          <Empty>{missing ?? sentence(error.message)}</Empty>
+          <Empty>{missing ?? prose(error.message)}</Empty>
         ) : (
           <p class="notice bad" role="alert">
-            {sentence(error.message)}
+            {prose(error.message)}
           </p>
         ))}
       {data === undefined ? !error && <Empty>Loading…</Empty> : children(data)}

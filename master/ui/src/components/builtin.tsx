@@ -48,29 +48,6 @@ export function paged<L, T>(
   return { ...result, data: found && ({ items: found.slice(offset, offset + limit), total: found.length } as Page<T>) };
 }
 
-interface FieldProps {
-  name: string;
-  label: string;
-  type?: "number";
-  defaultValue?: string;
-  required?: boolean;
-  placeholder?: string;
-  pattern?: string;
-  /** Makes it a text area with this many lines. */
-  rows?: number;
-}
-
-export function Field({ label, rows, type, ...props }: FieldProps): VNode {
-  const shared = { autocapitalize: "off", autocomplete: "off", spellcheck: false, ...props } as const;
-  const input = type ? <input type={type} step="any" {...shared} /> : <input {...shared} />;
-  return (
-    <label>
-      {label}
-      {rows ? <textarea rows={rows} {...shared} /> : input}
-    </label>
-  );
-}
-
 /** Writes a definition as YAML, with the main keys first and without unset ones. */
 export function toYaml(definition: object): string {
   const rank = (key: string): number => (FIRST.includes(key) ? FIRST.indexOf(key) : FIRST.length);

@@ -2,10 +2,10 @@
 import type { ComponentChildren, VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { ApiError, request } from "../api";
-import { sentence } from "../format";
 import type { Started, StartedRun } from "../responses";
 import { encode, type Params } from "../router";
-import { Dialog, type Form, Opener, values } from "./action";
+import { Dialog, Opener } from "./action";
+import { Failure, type Form, type Parsed, read, useAttempt } from "./form";
 import { type AnyPlan, PlanView } from "./plan";
 
 /** A request of the typed API. Its `ifVersion` names what the user saw. */
@@ -46,28 +46,6 @@ export async function apply({ request, plan, supersedes }: Planned<unknown>): Pr
   return (await send<AnyStart>(request, { ...condition, force: supersedes ? "true" : null })) ?? {};
 }
 
-/** Tracks one asynchronous step at a time, with its error. */
-export function useAttempt(): { busy?: boolean; error?: Error; attempt: (step: () => Promise<unknown>) => void } {
-  const [state, setState] = useState<{ busy?: boolean; error?: Error }>({});
-  const attempt = (step: () => Promise<unknown>): void => {
-    setState({ busy: true });
-    step().then(
-      () => setState({}),
-      (error: Error) => setState({ error }),
-    );
-  };
-  return { ...state, attempt };
-}
-
-export function Failure({ error }: { error?: Error }): VNode | null {
-  return error ? (
-    <p class="notice bad lines" role="alert">
-      {error instanceof ApiError && error.status === 412 && <b>Nothing was changed. </b>}
-      {sentence(error.message)}
-    </p>
-  ) : null;
-}
-
 export function Superseding({ planned }: { planned: Planned<unknown> }): VNode | null {
   return planned.supersedes ? <p class="notice warn">A deployment is running. This change supersedes it.</p> : null;
 }
@@ -78,7 +56,7 @@ interface Props {
   danger?: boolean;
   /** The inputs of a first step. Without them, the dialog opens with the plan. */
   fields?: ComponentChildren;
-  build: (form: Form) => Request;
+  build: (form: Form, parsed: Parsed) => Request;
   done?: (started: AnyStart, form: Form) => void;
   /** Describes the effect, beside the plan. */
   children?: ComponentChildren;
@@ -89,13 +67,13 @@ export function Change(props: Props): VNode | null {
   return <Opener {...props} dialog={(close) => <Steps {...props} close={close} />} />;
 }
 
-function Steps({ label, subject, danger, fields, build, done, children, close }: Props & { close: () => void }): VNode {
+function Steps({ danger, fields, build, done, children, close }: Props & { close: () => void }): VNode {
   const [step, setStep] = useState<{ planned: Planned; form: Form }>();
   const { busy, error, attempt } = useAttempt();
-  const review = (form: Form): void => attempt(async () => setStep({ planned: await prepare(build(form)), form }));
-  useEffect(() => (fields ? undefined : review({})), []);
+  const review = async (form: Form, parsed: Parsed): Promise<void> => setStep({ planned: await prepare(build(form, parsed)), form });
+  useEffect(() => void (fields || attempt(() => review({}, {}))), []);
   const submit = (form: HTMLFormElement): void => {
-    if (!step) return review(values(form));
+    if (!step) return attempt(async () => review(...(await read(form))), form);
     attempt(async () => {
       const started = await apply(step.planned);
       close();
@@ -103,7 +81,7 @@ function Steps({ label, subject, danger, fields, build, done, children, close }:
     });
   };
   return (
-    <Dialog label={label} subject={subject} close={close} submit={submit}>
+    <Dialog submit={submit}>
       {fields && (
         <div class="stack" hidden={!!step}>
           {fields}

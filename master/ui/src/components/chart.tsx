@@ -39,7 +39,8 @@ export function Chart({ times, series, format, max, height }: Props): VNode {
       axes: [
         {
           ...axis,
-          size: 28,
+          size: 32,
+          gap: 9,
           space: 100,
           grid: { show: false },
           values: (_plot, all, _axis, _space, step) => all.map((it) => (Math.round(it) % 1000 ? "" : tick(it, step))),

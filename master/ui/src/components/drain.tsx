@@ -2,42 +2,45 @@
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { ApiError, call, request, useCluster } from "../api";
-import { sentence } from "../format";
 import type { Drain, OperationPlan } from "../responses";
 import { Action, Dialog, Opener, useMay } from "./action";
-import { Card } from "./basics";
-import { Failure, useAttempt } from "./change";
+import { Card, prose } from "./basics";
+import { Failure, Field, parse, useAttempt } from "./form";
 
 interface Props {
   id: string;
   hostname: string;
 }
 
-export function DrainButton(props: Props): VNode | null {
-  return useMay()("drain") ? <Opener danger label="Drain" dialog={(close) => <DrainDialog {...props} close={close} />} /> : null;
+export function DrainButton({ id, hostname }: Props): VNode | null {
+  const dialog = (close: () => void): VNode => <DrainDialog id={id} close={close} />;
+  return useMay()("drain") ? <Opener danger label="Drain" subject={hostname} dialog={dialog} /> : null;
 }
 
-function DrainDialog({ id, hostname, close }: Props & { close: () => void }): VNode {
+function DrainDialog({ id, close }: { id: string; close: () => void }): VNode {
   const [stopServices, setStopServices] = useState(false);
   const [grace, setGrace] = useState("");
   const [rejections, setRejections] = useState(0);
-  const [preview, setPreview] = useState<{ key?: string; plan?: OperationPlan; error?: Error }>({});
+  const [preview, setPreview] = useState<{ key?: string; body?: object; plan?: OperationPlan; error?: Error }>({});
   const { busy, error, attempt } = useAttempt();
   const path = `drains/${encodeURIComponent(id)}`;
-  const body = { stopServices, maxGracePeriodMs: grace ? Math.round(Number(grace) * 1000) : null };
-  const key = JSON.stringify([body, rejections]);
+  const key = JSON.stringify([stopServices, grace, rejections]);
+  const dryRun = async (): Promise<typeof preview> => {
+    const { seconds } = await parse([{ name: "seconds", parser: "seconds", text: grace }]);
+    const body = { stopServices, maxGracePeriodMs: typeof seconds === "number" ? Math.round(seconds * 1000) : null };
+    return { body, plan: await request<OperationPlan>("POST", `${path}?dryRun=true`, body) };
+  };
   useEffect(() => {
     let isCurrent = true;
-    request<OperationPlan>("POST", `${path}?dryRun=true`, body).then(
-      (plan) => isCurrent && setPreview({ key, plan }),
-      (error: Error) => isCurrent && setPreview({ key, error }),
-    );
+    dryRun()
+      .catch((error: Error) => ({ error }))
+      .then((result) => isCurrent && setPreview({ key, ...result }));
     return () => (isCurrent = false);
   }, [key]);
   const plan = preview.key === key ? preview.plan : undefined;
   const start = async (): Promise<void> => {
     try {
-      await request("POST", `${path}?plan=${plan?.digest}`, body);
+      await request("POST", `${path}?plan=${plan?.digest}`, preview.body);
       close();
     } catch (cause) {
       if (cause instanceof ApiError && cause.status === 412) setRejections(rejections + 1);
@@ -45,7 +48,7 @@ function DrainDialog({ id, hostname, close }: Props & { close: () => void }): VN
     }
   };
   return (
-    <Dialog label="Drain" subject={hostname} close={close} submit={() => attempt(start)}>
+    <Dialog submit={() => attempt(start)}>
       <p>Its services and volumes move to other hosts. Its resources are not offered until you reactivate it.</p>
       <label class="check">
         <input
@@ -55,14 +58,18 @@ function DrainDialog({ id, hostname, close }: Props & { close: () => void }): VN
           disabled={!!grace}
           onChange={(event) => setStopServices(event.currentTarget.checked)}
         />
-        Leave the volumes here, and stop the services that cannot run elsewhere
+        <span>
+          Leave the volumes here, and stop the services that cannot run elsewhere (<code>--stop-services</code>)
+        </span>
       </label>
-      <label>
-        Maximum grace period in seconds
-        <input name="grace" type="number" min="0" placeholder="Each task's own" onInput={(event) => setGrace(event.currentTarget.value)} />
-      </label>
+      <Field
+        name="grace"
+        label="Maximum grace period, such as 30s or 10m"
+        placeholder="Each task's own"
+        onInput={({ target }) => setGrace((target as HTMLInputElement).value.trim())}
+      />
       {plan?.effects.map(({ text, disruptive }) => (
-        <p class={disruptive ? "notice warn" : undefined}>{sentence(text)}</p>
+        <p class={disruptive ? "notice warn" : undefined}>{prose(text)}</p>
       ))}
       {plan && !plan.effects.length && <p>Nothing stops.</p>}
       <Failure error={(preview.key === key && preview.error) || error} />
@@ -96,7 +103,7 @@ export function DrainProgress({ id, hostname, drain: { operation, waits } }: Pro
     <Card name="Drain in progress" aside={button}>
       <ul>
         {waits.map(({ text }) => (
-          <li>{sentence(text)}</li>
+          <li>{prose(text)}</li>
         ))}
       </ul>
     </Card>

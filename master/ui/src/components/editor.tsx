@@ -3,11 +3,14 @@ import type { ComponentChildren, VNode } from "preact";
 import { useContext, useEffect, useRef, useState } from "preact/hooks";
 import { parse } from "yaml";
 import { type Result, StatusContext } from "../api";
+import { discardDraft, drafts } from "../drafts";
 import { link } from "../router";
 import { type Editable, serviceLink } from "../workloads";
 import { Card, Header, Load } from "./basics";
 import { documentOf, toYaml } from "./builtin";
-import { apply, Failure, type Planned, prepare, type Request, Superseding, useAttempt } from "./change";
+import { apply, type Planned, prepare, type Request, Superseding } from "./change";
+import { DraftForm, pageKey } from "./draft";
+import { Failure, useAttempt } from "./form";
 import { Differences, differences, PlanView } from "./plan";
 
 export type Kind = "service" | "job";
@@ -44,17 +47,10 @@ export function pageOf(kind: Kind, name: string): string {
   return kind === "job" ? link(["jobs", name]) : serviceLink(name);
 }
 
-/** Keeps the page from moving to another master, and makes the browser ask before it unloads the page. */
-export function Unsaved(): VNode {
-  useEffect(() => {
-    const controller = new AbortController();
-    addEventListener("beforeunload", (event) => event.preventDefault(), { signal: controller.signal });
-    return () => controller.abort();
-  }, []);
-  return <span hidden data-unsaved />;
-}
-
 interface StagesProps<P> {
+  title: string;
+  /** What the form edits. It is kept with the draft. */
+  base?: unknown;
   /** Makes the dry run of what the form contains. */
   review: (form: HTMLFormElement) => Promise<Planned<P>>;
   show: (planned: Planned<P>) => ComponentChildren;
@@ -64,16 +60,15 @@ interface StagesProps<P> {
 }
 
 /** A form, and then its plan. The form keeps its content while the plan is shown. */
-export function Stages<P>({ review, show, confirm, cancel, children }: StagesProps<P>): VNode {
-  const [[planned, setPlanned], [isDirty, setDirty]] = [useState<Planned<P>>(), useState(false)];
+export function Stages<P>({ title, base, review, show, confirm, cancel, children }: StagesProps<P>): VNode {
+  const [[planned, setPlanned], [id]] = [useState<Planned<P>>(), useState(pageKey)];
+  const [isRestored] = useState(() => drafts.has(id));
   const [{ busy, error, attempt }, leader] = [useAttempt(), useContext(StatusContext)?.leader];
-  const onSubmit = (event: SubmitEvent): void => {
-    event.preventDefault();
-    attempt(async () => (planned ? confirm(planned) : setPlanned(await review(event.target as HTMLFormElement))));
-  };
+  const submit = (form: HTMLFormElement): void =>
+    attempt(async () => (planned ? confirm(planned).then(() => discardDraft(id)) : setPlanned(await review(form))), form);
   return (
-    <form class="stack" onSubmit={onSubmit} onInput={() => setDirty(true)}>
-      {isDirty && <Unsaved />}
+    <DraftForm id={id} title={title} base={base} submit={submit}>
+      {isRestored && !planned && <p class="notice info">This is your unsaved input. Cancel discards it.</p>}
       <div class="stack" hidden={!!planned}>
         {children}
       </div>
@@ -92,7 +87,7 @@ export function Stages<P>({ review, show, confirm, cancel, children }: StagesPro
             Back
           </button>
         ) : (
-          <a class="button" href={cancel}>
+          <a class="button" href={cancel} onClick={() => discardDraft(id)}>
             Cancel
           </a>
         )}
@@ -100,7 +95,7 @@ export function Stages<P>({ review, show, confirm, cancel, children }: StagesPro
           {planned ? "Confirm" : "Review"}
         </button>
       </div>
-    </form>
+    </DraftForm>
   );
 }
 
@@ -159,25 +154,29 @@ function Draft({
           </div>
         </div>
       )}
-      <Stages review={review} show={show} confirm={confirm} cancel={pageOf(kind, name)}>
+      <Stages title={`Edit ${name}`} base={base} review={review} show={show} confirm={confirm} cancel={pageOf(kind, name)}>
         <Source name="definition" label={`Definition in ${format} format, as YAML or JSON`} text={toYaml(documentOf(base))} />
       </Stages>
     </>
   );
 }
 
-/** Edits the version that `result` has first. Later versions and errors leave the text alone. */
+/** Edits the version of the draft, or the one that `result` has first. Later versions and errors leave the text alone. */
 export function Editor({ kind, name, result }: { kind: Kind; name: string; result: Result<Current> }): VNode {
-  const [base, setBase] = useState<Current>();
+  const [base, setBase] = useState(() => drafts.get(pageKey())?.base as Current | undefined);
   // The response to a request for a past moment can still be there.
   useEffect(() => setBase(base ?? (result.loading ? undefined : result.data)), [result.data, result.loading]);
+  const restart = (): void => {
+    discardDraft(pageKey());
+    setBase(result.data);
+  };
   return (
     <div class="stack">
       <Header parent={`${kind}s`} name={`Edit ${name}`} />
       <Load result={{ ...result, data: base }}>
         {(base) => (
           <div class="stack" key={versionOf(base)}>
-            <Draft kind={kind} name={name} base={base} latest={result.data} restart={() => setBase(result.data)} />
+            <Draft kind={kind} name={name} base={base} latest={result.data} restart={restart} />
           </div>
         )}
       </Load>

@@ -1,7 +1,8 @@
 // What would happen to a service with `failover` if its host failed now.
 import type { VNode } from "preact";
-import { duration, sentence } from "../format";
+import { duration } from "../format";
 import type { FailoverOutlook } from "../responses";
+import { prose } from "./basics";
 
 function describe({ host, successor, lossSeconds, blocked }: FailoverOutlook): string {
   if (successor === null || lossSeconds === null) return `not possible: ${blocked ?? ""}`;
@@ -13,7 +14,7 @@ export function Failover({ outlooks }: { outlooks: FailoverOutlook[] }): VNode {
   return (
     <>
       {outlooks.map((it) => (
-        <div key={it.index}>{sentence(label(it) + describe(it))}</div>
+        <div key={it.index}>{prose(label(it) + describe(it))}</div>
       ))}
     </>
   );

@@ -5,7 +5,7 @@ import { dateTime, sentence } from "../format";
 import { link, type Params, route } from "../router";
 import type { Incident, IncidentReport } from "../types";
 import { plural, shortName } from "../workloads";
-import { Card, Empty, Header, Load, Time } from "./basics";
+import { Card, Empty, Header, Load, prose, Time } from "./basics";
 import { Search } from "./table";
 import { incidentLink, SPANS } from "./timeline";
 
@@ -25,7 +25,7 @@ function Item({ it, isAction, isBrief }: { it: Incident; isAction: boolean; isBr
   const client = it.principal ?? it.origin;
   const rows = Object.entries({
     [it.is_description ? "Details" : "Cause"]:
-      !isAction && (it.cause ? <b>{it.cause}</b> : !isBrief && <span class="badge warn">Unknown</span>),
+      !isAction && (it.cause ? <b>{prose(it.cause, false)}</b> : !isBrief && <span class="badge warn">Unknown</span>),
     Reason: it.reason,
     Task: it.task_id && [shortName(it.task_id), it.host].filter(Boolean).join(" on "),
     ...Object.fromEntries(it.evidence.map(({ source, lines }) => [sentence(source), <pre key={source}>{lines.join("\n")}</pre>])),
@@ -39,7 +39,7 @@ function Item({ it, isAction, isBrief }: { it: Incident; isAction: boolean; isBr
         <a class="name" href={incidentLink(it)}>
           {it.name}
         </a>{" "}
-        {it.summary}
+        {prose(it.summary, false)}
         {isAction && client && ` by ${client}`}
         {it.count > 1 && (
           <span class="muted">
@@ -114,7 +114,7 @@ export function Incidents({ name }: { name?: string }): VNode {
             </Card>
             {report.warnings.map((text) => (
               <p key={text} class="notice warn" role="status">
-                <b>Incomplete.</b> {sentence(text)}
+                <b>Incomplete.</b> {prose(text)}
               </p>
             ))}
           </div>
@@ -130,7 +130,7 @@ export function Former({ name, error }: { name: string; error: string }): VNode 
   return (
     <>
       <Header name={name} />
-      <p class="notice">{sentence(error)}</p>
+      <p class="notice">{prose(error)}</p>
       {!!data?.actions.length && <Incidents name={name} />}
     </>
   );

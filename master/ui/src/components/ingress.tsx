@@ -1,9 +1,9 @@
 // The routes of services, with their certificates and traffic.
 import type { VNode } from "preact";
 import { useApi } from "../api";
-import { number, sentence } from "../format";
+import { number } from "../format";
 import type { IngressHost, IngressOverview, IngressRoute, Traffic as TrafficResponse } from "../responses";
-import { Card, Time } from "./basics";
+import { Card, prose, Time } from "./basics";
 import { type Column, Rows } from "./table";
 
 /** Traffic is counted per service, so only its first route has it. */
@@ -49,7 +49,7 @@ export function Traffic({ services }: { services: string[] }): VNode | null {
   const failing = data.proxies.find((it) => it.problems.length);
   return (
     <>
-      {failing && <p class="notice warn">{sentence(`on ${failing.hostname}, ${failing.problems.join("; ")}`)}</p>}
+      {failing && <p class="notice warn">{prose(`on ${failing.hostname}, ${failing.problems.join("; ")}`)}</p>}
       <Card name="Routes and traffic" aside={error ? `Outdated: ${error.message}` : "Each service's last minute"}>
         <Rows columns={COLUMNS} rows={rows} empty="" />
       </Card>

@@ -1,9 +1,8 @@
 // Shows what a change would do, and the fields that differ between two definitions.
 import type { VNode } from "preact";
-import { sentence } from "../format";
 import type { FieldChange, JobChange, JobChanges, OperationPlan, Plan, PlannedService, ReleasePlan, Victim } from "../responses";
 import { plural } from "../workloads";
-import { Time } from "./basics";
+import { prose, Time } from "./basics";
 
 /** The response to a dry run. */
 export type AnyPlan = Partial<Plan & JobChanges & OperationPlan & ReleasePlan>;
@@ -45,7 +44,7 @@ function Warnings({ texts, tone = "warn" }: { texts: (string | false | null | un
         (it) =>
           it && (
             <p key={it} class={`notice ${tone}`}>
-              {sentence(it)}
+              {prose(it)}
             </p>
           ),
       )}
@@ -112,7 +111,7 @@ export function PlanView({ plan }: { plan: AnyPlan }): VNode {
       )}
       {effects.map(({ text, disruptive }) => (
         <p key={text} class={disruptive ? "notice warn" : undefined}>
-          {sentence(`${text}.`)}
+          {prose(`${text}.`)}
         </p>
       ))}
       <Warnings tone="bad" texts={ignoredFields.map((it) => `the unknown field ${it} has no effect; check its spelling`)} />

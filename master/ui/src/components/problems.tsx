@@ -2,11 +2,10 @@
 import type { VNode } from "preact";
 import { useContext } from "preact/hooks";
 import { StatusContext, useCluster } from "../api";
-import { sentence } from "../format";
 import type { Condition, Conditions, Deployment, Deployments, JobSummary, Jobs, ServiceSummary, Services } from "../responses";
 import { link, route } from "../router";
 import { health, plural, problem, relevantDeployment, serviceLink } from "../workloads";
-import { Badge, Card, Empty, Time, tone } from "./basics";
+import { Badge, Card, Empty, prose, Time, tone } from "./basics";
 import { useWorkloads } from "./builtin";
 
 const PROBLEMS_MAX = 20;
@@ -33,7 +32,8 @@ interface Workloads {
 
 /** Links a condition to the page that explains it. */
 function ofCondition({ code, kind, object, cause, start }: Condition, { services, deployments, jobs }: Workloads): Problem {
-  const shared = { state: code.replaceAll("-", "_"), name: object, detail: sentence(cause), time: start };
+  const shared = { state: code.replaceAll("-", "_"), name: object, detail: cause, time: start };
+  if (code.startsWith("backup")) return { ...shared, href: link(["backups"]) };
   if (kind === "host" || kind === "framework") return { ...shared, href: link(["incidents"], { name: object }) };
   if (kind === "job") {
     const run = jobs.find((job) => job.name === object)?.runs.findLast((run) => run.state === "failed");
@@ -53,7 +53,7 @@ function noticesOf(service: ServiceSummary, now: number): Problem[] {
   const found = problem(service, now);
   if (found?.state !== "canary" && found?.state !== "restarted") return [];
   const href = service.deployment ? link(["deployments", service.deployment]) : serviceLink(service.id);
-  return [{ state: found.state, name: service.id, href, detail: sentence(found.detail ?? "") }];
+  return [{ state: found.state, name: service.id, href, detail: found.detail }];
 }
 
 function Row({ state, name, href, detail, time, author }: Problem): VNode {
@@ -67,7 +67,7 @@ function Row({ state, name, href, detail, time, author }: Problem): VNode {
       ) : (
         <b>{name}</b>
       )}
-      <span>{detail}</span>
+      <span>{prose(detail)}</span>
       <span class="muted">
         {time && <Time value={time} />}
         {author && ` by ${author}`}

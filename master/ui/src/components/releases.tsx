@@ -1,13 +1,13 @@
 // The releases of an application, and the actions that stop, start and roll it back.
 import type { VNode } from "preact";
 import { request } from "../api";
-import { sentence } from "../format";
 import type { Release, ServiceSummary } from "../responses";
 import { link } from "../router";
 import { applicationLink, groupPath } from "../workloads";
-import { Action, type Form, useMay } from "./action";
-import { Badge, Card, Time } from "./basics";
+import { Action, useMay } from "./action";
+import { Badge, Card, prose, Time } from "./basics";
 import { Change, type Request } from "./change";
+import type { Form } from "./form";
 import { type Column, Rows } from "./table";
 
 /** The releases are sorted with the newest first. */
@@ -22,7 +22,10 @@ export function RollBack({ group, releases, to }: Props & { to?: number }): VNod
   const fields = saved.length > 0 && (
     <>
       <label class="check">
-        <input type="checkbox" name="withData" /> Also return the volumes to their snapshot, which discards newer data
+        <input type="checkbox" name="withData" />
+        <span>
+          Also return the volumes to their snapshot, which discards newer data (<code>--with-data</code>)
+        </span>
       </label>
       <label>
         Snapshot, if several fit
@@ -78,7 +81,7 @@ export function ReleaseNotice({ release }: { release?: Release }): VNode | null 
       <b>
         Release {number} {state === "failed" ? "has failed" : `is ${state === "saving" ? "taking a snapshot" : state}`}.
       </b>{" "}
-      {detail && sentence(detail.replace(/\.?$/, "."))}{" "}
+      {detail && prose(detail.replace(/\.?$/, "."))}{" "}
       {deploymentId && <a href={link(["deployments", deploymentId])}>Show its deployment</a>}
     </p>
   );
@@ -90,11 +93,11 @@ function Details({ release: { kind, restores, withData, snapshotAt, detail, serv
     restores && `Rollback to release ${restores}${withData ? ", with its data" : ""}`,
     kind === "found" && "Deployed without a release",
     !withData && snapshotAt && "Has a snapshot of the earlier data",
-    detail && sentence(detail),
+    detail,
   ];
   return (
     <>
-      {notes.map((note) => note && <div key={note}>{note}</div>)}
+      {notes.map((note) => note && <div key={note}>{prose(note)}</div>)}
       <div class="muted">{[...images].join(", ")}</div>
     </>
   );
@@ -129,7 +132,7 @@ export function ReleaseTable({ group, releases }: Props): VNode {
   ];
   return (
     <Card name="Releases">
-      <Rows columns={columns} rows={releases} empty="No releases." isList />
+      <Rows columns={columns} rows={releases} empty="No releases." />
     </Card>
   );
 }

@@ -4,9 +4,8 @@ import { useEffect, useState } from "preact/hooks";
 import type { OperationPlan } from "../responses";
 import { link } from "../router";
 import { groupOf, groupPath } from "../workloads";
-import type { Form } from "./action";
-import { Field } from "./builtin";
-import { Change, Failure, prepare, type Request } from "./change";
+import { Change, prepare, type Request } from "./change";
+import { Failure, Field, type Form } from "./form";
 import { PlanView } from "./plan";
 
 const removal = (group: string, body: object): Request => ({ method: "POST", path: `removals/${groupPath(group)}`, body });
@@ -16,7 +15,7 @@ export function RemoveApplication({ group }: { group: string }): VNode {
   const fields = (
     <>
       <p>Its services and jobs stop and are removed. Its volumes are kept, and the next deployment takes them up.</p>
-      <Field name="destroy" label={`To destroy its named and anonymous volumes instead, type ${group}`} />
+      <Field name="destroy" label={`To destroy its named and anonymous volumes instead, type ${group}`} confirms />
     </>
   );
   const build = ({ destroy }: Form): Request => {

@@ -2,10 +2,10 @@
 import type { ComponentChildren, VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { ApiError, refresh, send } from "../api";
-import { sentence } from "../format";
 import type { StartedTransfers } from "../responses";
 import { Dialog, Opener } from "./action";
-import { Failure, useAttempt } from "./change";
+import { prose } from "./basics";
+import { Failure, useAttempt } from "./form";
 
 interface Props {
   subject: string;
@@ -22,10 +22,10 @@ export function changeBackups(method: string, path: string, body?: object): Prom
 }
 
 export function RestoreButton(props: Props): VNode | null {
-  return <Opener danger label="Restore" dialog={(close) => <RestoreDialog {...props} close={close} />} />;
+  return <Opener danger label="Restore" subject={props.subject} dialog={(close) => <RestoreDialog {...props} close={close} />} />;
 }
 
-function RestoreDialog({ subject, path, body, children, close }: Props & { close: () => void }): VNode {
+function RestoreDialog({ path, body, children, close }: Props & { close: () => void }): VNode {
   const [rejections, setRejections] = useState(0);
   const [{ plan, failure }, setPreview] = useState<{ plan?: StartedTransfers; failure?: Error }>({});
   const { busy, error, attempt } = useAttempt();
@@ -49,10 +49,10 @@ function RestoreDialog({ subject, path, body, children, close }: Props & { close
     }
   };
   return (
-    <Dialog label="Restore" subject={subject} close={close} submit={() => attempt(start)}>
+    <Dialog submit={() => attempt(start)}>
       {children}
       {plan?.effects?.map((text) => (
-        <p class="notice warn">{sentence(text)}</p>
+        <p class="notice warn">{prose(text)}</p>
       ))}
       <Failure error={failure ?? error} />
       <div class="end">

@@ -1,10 +1,10 @@
 // One run of a job: its parameters, failed indexes and attempts, with the log of one attempt.
 import type { VNode } from "preact";
 import { useCluster } from "../api";
-import { number as count, sentence } from "../format";
+import { number as count } from "../format";
 import type { Attempt, Attempts as AttemptsResponse, Run, RunDetail } from "../responses";
 import { here, link, route, update } from "../router";
-import { Badge, Card, Chips, Load, Properties, Time } from "./basics";
+import { Badge, Card, Chips, Load, Properties, prose, Time } from "./basics";
 import { Change } from "./change";
 import { Tail } from "./logs";
 import { Choice, type Column, Rows, Search } from "./table";
@@ -23,7 +23,7 @@ const COLUMNS: Column<Attempt>[] = [
   ["state", "State", (it) => it.state && <Badge state={it.state} />],
   ["host", "Agent", (it) => it.host],
   ["retry", "Retry", (it) => it.retryAt && <Time value={it.retryAt} />],
-  ["message", "Message", (it) => it.message, "wide"],
+  ["message", "Message", (it) => prose(it.message), "wide"],
 ];
 
 function Attempts({ path, run }: { path: string; run: RunDetail }): VNode {
@@ -48,7 +48,7 @@ function Attempts({ path, run }: { path: string; run: RunDetail }): VNode {
       )}
       <Load result={result}>
         {() => (
-          <Rows columns={COLUMNS} rows={attempts} isList empty={outcome || index ? "No attempt matches." : "No task has been launched."} />
+          <Rows columns={COLUMNS} rows={attempts} empty={outcome || index ? "No attempt matches." : "No task has been launched."} />
         )}
       </Load>
       {(cursor || !!next) && (
@@ -117,7 +117,7 @@ export function RunView({ job, number, mayChange }: { job: string; number: numbe
             Object.entries(run.round ?? {})
               .map(([root, it]) => `run ${it} of ${root}`)
               .join(", "),
-          Waiting: run.reason && sentence(run.reason),
+          Waiting: prose(run.reason),
         };
         return (
           <Card name={`Run ${number}`} aside={actions(run)}>

@@ -2,8 +2,10 @@
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { type ApiError, send, useApi } from "../api";
+import { drafts, keepDuringSignIn } from "../drafts";
 import type { Authorization, CreatedToken, Methods } from "../responses";
 import { sessionKey, setSessionKey } from "../session";
+import { prose } from "./basics";
 
 const PENDING = "sign-in";
 
@@ -16,15 +18,17 @@ async function auth<T>(path: string, body: object, headers: Record<string, strin
 
 const redirectUri = (): string => location.origin + location.pathname;
 
-/** Loads the page again, so that nothing of the previous principal remains. */
+/** Loads the page again, so that nothing of the previous principal remains but its drafts, which no other one gets. */
 function restart(key: string | null): void {
   setSessionKey(key);
+  keepDuringSignIn();
   location.reload();
 }
 
 async function startSso(): Promise<void> {
   const started = await auth<Authorization>("sso/start", { redirectUri: redirectUri() });
   sessionStorage.setItem(PENDING, JSON.stringify({ ...started, hash: location.hash }));
+  keepDuringSignIn();
   location.assign(started.url);
 }
 
@@ -60,6 +64,8 @@ async function openSession(form: FormData): Promise<void> {
 
 export function SignOut(): VNode {
   const signOut = async (): Promise<void> => {
+    if (drafts.size && !confirm("Sign out, and discard your unsaved input?")) return;
+    drafts.clear();
     // Without the page's half, the cookie is of no use even if no master could revoke the session.
     await auth("logout", {}).catch(() => undefined);
     restart(null);
@@ -96,9 +102,10 @@ export function SignIn({ rejection }: { rejection?: ApiError }): VNode {
       </h1>
       {problem && (
         <p class="notice bad" role="alert">
-          {problem}
+          {prose(problem)}
         </p>
       )}
+      {drafts.size > 0 && <p class="notice info">Your unsaved input returns when you sign in again.</p>}
       {rejection?.status === 403 && <SignOut />}
       {methods?.hasSso && (
         <button class="primary" disabled={state.busy} onClick={() => attempt(startSso)}>

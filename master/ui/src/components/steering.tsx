@@ -7,8 +7,8 @@ import { here, link } from "../router";
 import { deploymentName, groupOf, groupPath, plural } from "../workloads";
 import { ActionLink } from "./action";
 import { Load } from "./basics";
-import { Field } from "./builtin";
 import { Change, type Request } from "./change";
+import { Field } from "./form";
 import { RollBack } from "./releases";
 import { RemovalEffects } from "./removal";
 
@@ -80,7 +80,7 @@ function Remove({ service }: { service: Service }): VNode {
     <>
       <p>Its persistent volumes are retained, and a new service with this id takes them up:</p>
       <Volumes id={id} />
-      <Field name="destroy" label={`To destroy them with their data instead, type ${id}`} />
+      <Field name="destroy" label={`To destroy them with their data instead, type ${id}`} confirms />
     </>
   );
   const build = ({ destroy }: Record<string, string>): Request => {
@@ -103,7 +103,7 @@ export function ServiceActions({ service }: { service: Service }): VNode | null 
   const { id, desired, perAgent } = service;
   const running = service.deployments.find((it) => it.id === service.deployment);
   if (!service.mayChange || service.state === "removing") return null;
-  const count = <Field name="instances" label="Instances" type="number" defaultValue={String(desired)} required />;
+  const count = <Field name="instances" label="Instances" parser="count" defaultValue={String(desired)} required />;
   return (
     <>
       {running && <DeploymentActions deployment={running} hasCanaries={service.state === "canary"} />}
@@ -112,7 +112,7 @@ export function ServiceActions({ service }: { service: Service }): VNode | null 
           label="Scale"
           subject={id}
           fields={count}
-          build={({ instances }) => change(service, "POST", "/scale", { instances: Number(instances) })}
+          build={(_, { instances }) => change(service, "POST", "/scale", { instances })}
         />
       )}
       <ActionLink href={here({ edit: 1 })}>Edit</ActionLink>

@@ -73,20 +73,23 @@ interface RowsProps<T> {
   empty: string;
   /** The headings sort if it is given. */
   sort?: string;
-  /** On a phone, wraps the cells of each row, so that none is out of view. */
-  isList?: boolean;
 }
 
-export function Rows<T>({ columns, rows, sort, empty, isList }: RowsProps<T> & { rows: T[] }): VNode {
+/** On a phone, it wraps the cells of each row, so that none is out of view. */
+export function Rows<T>({ columns, rows, sort, empty }: RowsProps<T> & { rows: T[] }): VNode {
   if (!rows.length) return <Empty>{empty}</Empty>;
   const headings = columns.map(([key, label, , style]) => (
-    <th key={key} class={style} aria-sort={key && sort === key ? "ascending" : sort === `-${key}` ? "descending" : undefined}>
+    <th
+      key={key}
+      class={label.startsWith("Action") ? "numeric" : style}
+      aria-sort={key && sort === key ? "ascending" : sort === `-${key}` ? "descending" : undefined}
+    >
       {sort === undefined || !key ? label : <a href={here({ sort: sort === key ? `-${key}` : key, offset: null })}>{label}</a>}
     </th>
   ));
   return (
     <div class="scroll" tabIndex={0}>
-      <table class={isList ? "list" : undefined}>
+      <table class="list">
         <thead>
           <tr>{headings}</tr>
         </thead>
@@ -115,7 +118,7 @@ interface TableProps<T> extends RowsProps<T> {
   children?: Children;
 }
 
-export function Table<T>({ result, columns, empty, sort, isList, children }: TableProps<T> & { result: Result<Page<T>> }): VNode {
+export function Table<T>({ result, columns, empty, sort, children }: TableProps<T> & { result: Result<Page<T>> }): VNode {
   const { search, offset } = paging();
   return (
     <section class="card">
@@ -126,7 +129,7 @@ export function Table<T>({ result, columns, empty, sort, isList, children }: Tab
       <Load result={result}>
         {({ items, total }) => (
           <>
-            <Rows columns={columns} rows={items} sort={sort} isList={isList} empty={search ? `Nothing matches “${search}”.` : empty} />
+            <Rows columns={columns} rows={items} sort={sort} empty={search ? `Nothing matches “${search}”.` : empty} />
             {total > 0 && (
               <footer>
                 {number(Math.min(total, offset + 1))}–{number(Math.min(total, offset + PAGE_SIZE))} of {number(total)}

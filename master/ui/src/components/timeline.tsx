@@ -1,11 +1,16 @@
 // The timeline above every page. It selects a moment, or the two ends of a diff.
 import type { VNode } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
+import { get } from "../api";
 import { dateTime } from "../format";
 import { here, link, route, update } from "../router";
 import type { Incident, Sample } from "../types";
+import { Failure, useAttempt } from "./form";
 
 export const SPANS: Record<string, number | undefined> = { "15m": 900_000, "1h": 3_600_000, "24h": 86_400_000, "7d": 604_800_000 };
+
+/** The page's clock is as old as its last poll. */
+const SKEW_MS = 5000;
 
 export function incidentLink({ object, name }: Incident): string {
   return link(["incidents"], { name: ["service", "job", "host", "framework"].includes(object) ? name : null, at: null });
@@ -27,7 +32,31 @@ function timeOf(moment: string | undefined, samples: Sample[]): number | undefin
   if (!moment) return undefined;
   return /^\d+$/.test(moment)
     ? (samples.findLast((it) => it.index <= Number(moment)) ?? samples[0])?.time
-    : Date.parse(moment) || undefined;
+    : (/^\d{4}-\d\d-\d\d(T|$)/.test(moment) && Date.parse(moment)) || undefined;
+}
+
+/** Adds the browser's offset to a time of the form that the pages show. The master reads all others, in UTC by default. */
+function withOffset(text: string, now: number): string {
+  const [, date = dateTime(now).slice(0, 10), clock = "23:59:59"] = /^(\d{4}-\d\d-\d\d)?[ T]?(\d?\d:\d\d(?::\d\d)?)?$/.exec(text) ?? [];
+  if (!text.includes(date) && !text.endsWith(clock)) return text;
+  const local = `${date}T${clock.replace(/^\d:/, "0$&")}`;
+  const minutes = -new Date(local).getTimezoneOffset() || 0;
+  return `${local}${minutes < 0 ? "-" : "+"}${new Date(Math.abs(minutes) * 60_000).toISOString().slice(11, 16)}`;
+}
+
+/** Selects the moment that a text names, once the master has read it. */
+async function goTo(text: string, now: number): Promise<void> {
+  if (!text || text === "now") return location.assign(here({ at: null, cursor: null }));
+  const at = withOffset(text, now);
+  // A date without a time ends in the future all day.
+  const isToday = text === dateTime(now).slice(0, 10);
+  const time = timeOf(at, []);
+  if ((time && time > now + SKEW_MS && !isToday) || /^(in |\+)/.test(text)) throw new Error(`${text} is in the future.`);
+  const { index } = await get<{ index: number }>("summary", { at }).catch((error: Error) => {
+    throw new Error(error.message.replace("invalid parameter 'at': ", ""));
+  });
+  // An age would name another moment at each request.
+  location.assign(here({ at: time && !isToday ? at : index, cursor: null }));
 }
 
 function Handle({ name, label, value, start, end }: { name: string; label: string; value: number; start: number; end: number }): VNode {
@@ -74,6 +103,8 @@ export function Timeline({
   const { path, query } = route();
   // Only a narrow screen collapses it.
   const [isOpen, setOpen] = useState(false);
+  const { error, attempt } = useAttempt();
+  useEffect(() => attempt(() => {}), [path.join(), query.at]);
   const comparing = path[0] === "changes";
   const [at, from] = [timeOf(query.at, samples), timeOf(query.from, samples) ?? start];
   const x = (time: number): number => Math.max(0, Math.min(100, (100 * (time - start)) / (end - start)));
@@ -84,19 +115,15 @@ export function Timeline({
     <section class={`timeline ${query.at ? "past" : ""} ${isOpen || comparing ? "" : "collapsed"}`} aria-label="Timeline">
       <div class="controls">
         <span class={`badge ${query.at ? "warn" : readOnly ? "info" : "good"}`}>
-          {query.at ? "Viewing the past" : readOnly ? "End of journal" : "Live"}
+          {at && at > end + SKEW_MS ? "Future time: showing the latest state" : query.at ? "Viewing the past" : readOnly ? "End of journal" : "Live"}
         </span>
         <input
           key={query.at}
           class="moment"
           aria-label="Go to a time or journal index"
           placeholder="Go to time or index…"
-          defaultValue={at && !/^\d+$/.test(query.at ?? "") ? dateTime(at) : query.at && `entry ${query.at}`}
-          onChange={({ currentTarget }) => {
-            const text = currentTarget.value.replace("entry", "").trim();
-            const time = /^\d+:/.test(text) ? dateTime(end).slice(0, 11) + text : text;
-            location.hash = here({ at: /^\d*$/.test(text) ? text : (new Date(time).toJSON() ?? text), cursor: null });
-          }}
+          defaultValue={/^\d+$/.test(query.at ?? "") ? `entry ${query.at}` : at ? dateTime(at) : query.at}
+          onChange={({ currentTarget: { value } }) => attempt(() => goTo(value.replace("entry", "").trim(), end))}
         />
         {query.at && (
           <a class="button" href={here({ at: null, cursor: null })}>
@@ -125,6 +152,7 @@ export function Timeline({
           </div>
         </div>
       </div>
+      <Failure error={error} />
       <div class={`track ${comparing ? "comparing" : ""}`}>
         <svg viewBox="0 0 100 100" preserveAspectRatio="none" aria-hidden="true">
           <path d={`M0 100${outline}H100V100Z`} />

@@ -2,7 +2,7 @@
 import type { VNode } from "preact";
 import { useCluster } from "../api";
 import { title } from "../format";
-import { Card } from "./basics";
+import { Card, prose } from "./basics";
 import { AGENT, type Column, Rows } from "./table";
 
 interface UnhealthyAgent {
@@ -15,7 +15,7 @@ interface UnhealthyAgent {
 const COLUMNS: Column<UnhealthyAgent>[] = [
   AGENT,
   ["cause", "Cause", (it) => <span class="badge bad">{title(it.cause)}</span>],
-  ["message", "Message", (it) => it.message, "wide"],
+  ["message", "Message", (it) => prose(it.message), "wide"],
 ];
 
 /** Lists all unhealthy agents at the selected moment, or only the agent `id`. */

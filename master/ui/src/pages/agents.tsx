@@ -61,7 +61,7 @@ export function Agents(): VNode {
   return (
     <div class="stack">
       <UnhealthyAgents />
-      <ClusterTable endpoint="agents" filter={{ state: route().query.state }} columns={COLUMNS} sort="hostname" empty="No agents." isList>
+      <ClusterTable endpoint="agents" filter={{ state: route().query.state }} columns={COLUMNS} sort="hostname" empty="No agents.">
         <Choice name="state" values={["ACTIVE", "DRAINING", "DRAINED", "DISCONNECTED", "RECOVERED", "UNREACHABLE"]} />
       </ClusterTable>
     </div>

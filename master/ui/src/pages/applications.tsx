@@ -1,5 +1,6 @@
 // Applications: the groups of services, such as Compose projects, with their jobs.
 import type { VNode } from "preact";
+import type { Result } from "../api";
 import { ActionLink, useIsLive, useMay } from "../components/action";
 import { Badge, Card, Empty, Header, Load, Tabs, Time } from "../components/basics";
 import { paged, useWorkloads } from "../components/builtin";
@@ -13,9 +14,9 @@ import { editLink, StoredFile } from "../components/stored-file";
 import { type Column, Rows, Table } from "../components/table";
 import { Terminal } from "../components/terminal";
 import { Usage } from "../components/usage";
-import type { Deployment, Deployments, Jobs, Releases, Service, ServiceSummary, Services } from "../responses";
+import type { Deployment, Deployments, Jobs, JobSummary, Releases, Service, ServiceSummary, Services } from "../responses";
 import { link, route } from "../router";
-import { applicationLink, groupOf, plural, taskPrefix } from "../workloads";
+import { applicationLink, groupOf, groupOfJob, plural, taskPrefix } from "../workloads";
 import { DEPLOYMENT_COLUMNS } from "./deployments";
 import { Events } from "./history";
 import { JOB_COLUMNS } from "./jobs";
@@ -28,6 +29,19 @@ const DEPLOYMENTS_MAX = 50;
 interface Application {
   group: string;
   services: ServiceSummary[];
+  jobs: JobSummary[];
+}
+
+function useApplications(): Result<{ applications: Application[]; time?: number }> {
+  const [ofServices, ofJobs] = [useWorkloads<Services>("services"), useWorkloads<Jobs>("jobs")];
+  const state = { error: ofServices.error ?? ofJobs.error, loading: ofServices.loading || ofJobs.loading };
+  if (!ofServices.data || (!ofJobs.data && !ofJobs.error)) return state;
+  const all = new Map<string, Application>();
+  const of = (group: string): Application => all.get(group) ?? all.set(group, { group, services: [], jobs: [] }).get(group)!;
+  for (const it of ofServices.data.services) of(groupOf(it.id)).services.push(it);
+  for (const it of ofJobs.data?.jobs ?? []) of(groupOfJob(it.name)).jobs.push(it);
+  const applications = [...all.values()].filter(({ group }) => group).sort((a, b) => a.group.localeCompare(b.group));
+  return { ...state, data: { applications, time: ofServices.data.time } };
 }
 
 /** Returns the worst of the services' states, and of their deployments'. */
@@ -48,6 +62,15 @@ function Total({ services }: { services: ServiceSummary[] }): VNode {
   return <Serving serving={sum((it) => Math.min(it.serving, it.desired))} desired={sum((it) => it.desired - it.completed)} />;
 }
 
+function changed({ services }: Application): VNode | undefined {
+  const latest = services.map(({ version }) => version).sort().at(-1);
+  return latest ? <Time value={latest} /> : undefined;
+}
+
+function parts({ group, services, jobs }: Application): string {
+  return [...services.map(({ id }) => id.slice(group.length + 1)), ...jobs.map(({ name }) => `${name.slice(group.length)} (job)`)].join(", ");
+}
+
 const COLUMNS: Column<Application>[] = [
   [
     "group",
@@ -63,40 +86,22 @@ const COLUMNS: Column<Application>[] = [
     "State",
     (it) => (
       <span class="chips">
-        {statesOf(it.services).map((state) => (
+        {(it.services.length ? statesOf(it.services) : ["jobs_only"]).map((state) => (
           <Badge key={state} state={state} />
         ))}
       </span>
     ),
   ],
-  ["serving", "Instances", (it) => <Total services={it.services} />],
-  [
-    "changed",
-    "Changed",
-    (it) => (
-      <Time
-        value={
-          it.services
-            .map(({ version }) => version)
-            .sort()
-            .at(-1) ?? 0
-        }
-      />
-    ),
-  ],
-  ["services", "Services", (it) => it.services.map(({ id }) => id.slice(it.group.length + 1)).join(", "), "wide"],
+  ["serving", "Instances", (it) => it.services.length > 0 && <Total services={it.services} />],
+  ["changed", "Changed", changed],
+  ["services", "Services and jobs", parts, "wide"],
 ];
 
 export function Applications(): VNode {
-  const [result, may] = [useWorkloads<Services>("services"), useMay()];
-  const list = ({ services }: { services: ServiceSummary[] }): Application[] => {
-    const groups = new Map<string, ServiceSummary[]>();
-    for (const it of services) groups.set(groupOf(it.id), [...(groups.get(groupOf(it.id)) ?? []), it]);
-    return [...groups].filter(([group]) => group).map(([group, services]) => ({ group, services }));
-  };
+  const [result, may] = [useApplications(), useMay()];
   const empty = "No applications. An application is a Compose project, or a group such as /shop with the service /shop/web.";
   return (
-    <Table result={paged(result, list, (it) => it.group)} columns={COLUMNS} empty={empty} isList>
+    <Table result={paged(result, (it) => it.applications, (it) => it.group)} columns={COLUMNS} empty={empty}>
       <div class="end">{may("define", "") && <ActionLink href={link(["create", "compose"])}>Deploy a Compose file</ActionLink>}</div>
     </Table>
   );
@@ -107,9 +112,7 @@ function Addresses({ id }: { id: string }): VNode {
   return <>{data && addresses(data, true)}</>;
 }
 
-function Overview({ group, services }: Application): VNode {
-  const prefix = `${group.slice(1).replaceAll("/", ".")}.`;
-  const jobs = useWorkloads<Jobs>("jobs").data?.jobs.filter((it) => it.name.startsWith(prefix)) ?? [];
+function Overview({ group, services, jobs }: Application): VNode {
   const [isLive, ids] = [useIsLive(), services.map((it) => it.id)];
   const reach: Column<ServiceSummary> = [
     "reach",
@@ -118,14 +121,18 @@ function Overview({ group, services }: Application): VNode {
   ];
   return (
     <div class="stack">
-      <Card name="Services">
-        <Rows columns={SERVICE_COLUMNS.with(3, reach)} rows={services} empty="No services." isList />
-      </Card>
-      {isLive && <Traffic services={ids} />}
-      <Usage name={group} />
+      {services.length > 0 && (
+        <>
+          <Card name="Services">
+            <Rows columns={SERVICE_COLUMNS.with(3, reach)} rows={services} empty="" />
+          </Card>
+          {isLive && <Traffic services={ids} />}
+          <Usage name={group} />
+        </>
+      )}
       {jobs.length > 0 && (
         <Card name="Jobs">
-          <Rows columns={JOB_COLUMNS} rows={jobs} empty="" isList />
+          <Rows columns={JOB_COLUMNS} rows={jobs} empty="" />
         </Card>
       )}
     </div>
@@ -138,14 +145,14 @@ function History({ group }: { group: string }): VNode {
     <Card name="Deployments">
       <Load result={useWorkloads<Deployments>("deployments")}>
         {(it) => (
-          <Rows columns={DEPLOYMENT_COLUMNS} rows={it.deployments.filter(isOwn).slice(0, DEPLOYMENTS_MAX)} empty="No deployments." isList />
+          <Rows columns={DEPLOYMENT_COLUMNS} rows={it.deployments.filter(isOwn).slice(0, DEPLOYMENTS_MAX)} empty="No deployments." />
         )}
       </Load>
     </Card>
   );
 }
 
-function View({ group, services, time }: Application & { time?: number }): VNode {
+function View({ group, services, jobs, time }: Application & { time?: number }): VNode {
   const [may, isLive] = [useMay(), useIsLive()];
   const scope = { prefix: `${taskPrefix(group)}_`, services: services.map((it) => it.id) };
   const [name, namespace, deeper] = group.split("/").filter(Boolean).reverse();
@@ -155,7 +162,7 @@ function View({ group, services, time }: Application & { time?: number }): VNode
   return (
     <div class="stack">
       <Header parent="applications" name={group} state={statesOf(services)}>
-        <span class="muted">{plural(services.length, "service")}</span>
+        <span class="muted">{services.length ? plural(services.length, "service") : plural(jobs.length, "job")}</span>
         {may("define", group) && !loading && (
           <>
             {stored ? (
@@ -172,12 +179,12 @@ function View({ group, services, time }: Application & { time?: number }): VNode
       <ReleaseNotice release={releases[0]} />
       <Tabs
         tabs={[
-          ["", "Overview", <Overview group={group} services={services} />],
+          ["", "Overview", <Overview group={group} services={services} jobs={jobs} />],
           ["file", "File", isLive && <StoredFile group={group} release={route().query.release ?? stored} />],
           ["releases", "Releases", <ReleaseTable group={group} releases={releases} />],
-          ["logs", "Logs", <Logs {...scope} time={time} />],
-          ["terminal", "Terminal", isLive && may("define", group) && <Terminal {...scope} />],
-          ["deployments", "Deployments", <History group={group} />],
+          ["logs", "Logs", services.length > 0 && <Logs {...scope} time={time} />],
+          ["terminal", "Terminal", services.length > 0 && isLive && may("define", group) && <Terminal {...scope} />],
+          ["deployments", "Deployments", services.length > 0 && <History group={group} />],
           ["incidents", "Incidents", may("audit") && <Incidents name={group} />],
           ["events", "Events", may("audit") && <Events filter={{ service: group }} />],
         ]}
@@ -188,10 +195,10 @@ function View({ group, services, time }: Application & { time?: number }): VNode
 
 export function ApplicationPage({ group }: { group: string }): VNode {
   return (
-    <Load result={useWorkloads<Services>("services")}>
-      {({ services: all, time }) => {
-        const services = all.filter((it) => groupOf(it.id) === group);
-        return services.length ? <View {...{ group, services, time }} /> : <Empty>The group {group} has no services.</Empty>;
+    <Load result={useApplications()}>
+      {({ applications, time }) => {
+        const found = applications.find((it) => it.group === group);
+        return found ? <View {...found} time={time} /> : <Empty>The group {group} has no services or jobs.</Empty>;
       }}
     </Load>
   );

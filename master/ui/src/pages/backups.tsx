@@ -1,9 +1,12 @@
 // The backups of volumes, their restores, and the copies that hosts keep of replaced data.
 import type { VNode } from "preact";
-import { refresh, type Result, useApi } from "../api";
+import { useContext } from "preact/hooks";
+import { refresh, type Result, StatusContext, useApi } from "../api";
 import { Action, useIsLive, useMay } from "../components/action";
-import { Card, Empty, Load, Properties, Tabs, Time } from "../components/basics";
+import { Card, Empty, Load, Properties, prose, Tabs, Time } from "../components/basics";
 import { paged } from "../components/builtin";
+import { Change, type Request } from "../components/change";
+import { Field, type Form } from "../components/form";
 import { changeBackups, RestoreButton } from "../components/restore";
 import { type Column, Rows, Table } from "../components/table";
 import { bytes, dateTime, duration, sentence } from "../format";
@@ -37,7 +40,7 @@ function State({ subject }: { subject: BackupSubject }): VNode {
   const [label, tone] = failure ? ["Failed", "bad"] : isOverdue ? ["Overdue", "bad"] : saved;
   return (
     <>
-      <span class={`badge ${tone}`}>{label}</span> {sentence(progress ?? failure ?? "")}
+      <span class={`badge ${tone}`}>{label}</span> {prose(progress ?? failure)}
     </>
   );
 }
@@ -47,7 +50,7 @@ function Drill({ drill }: { drill?: BackupDrill }): VNode {
   return (
     <>
       <span class={`badge ${drill.failure ? "bad" : "good"}`}>{drill.failure ? "Failed" : "Extracted"}</span> <Time value={drill.atMs} />
-      {drill.failure && <div>{sentence(drill.failure)}</div>}
+      {drill.failure && <div>{prose(drill.failure)}</div>}
     </>
   );
 }
@@ -66,7 +69,7 @@ function Volumes({ result }: { result: Result<BackupOverview> }): VNode {
     (it) => it.subjects,
     (it) => it.name,
   );
-  return <Table result={page} columns={columns} empty="No volumes." isList />;
+  return <Table result={page} columns={columns} empty="No volumes." />;
 }
 
 function Restore({ backup: { volumes, snapshot, atMs } }: { backup: VolumeBackup }): VNode | null {
@@ -97,7 +100,7 @@ function History({ result }: { result: Result<BackupOverview> }): VNode {
     (it) => [...it.backups].reverse(),
     (it) => it.volumes.join(" "),
   );
-  return <Table result={page} columns={BACKUP_COLUMNS} empty="No backups." isList />;
+  return <Table result={page} columns={BACKUP_COLUMNS} empty="No backups." />;
 }
 
 function CopyActions({ copy, all }: { copy: KeptCopy; all: KeptCopy[] }): VNode | null {
@@ -140,7 +143,7 @@ function Copies(): VNode {
   return (
     <div class="stack">
       {unlisted.length > 0 && <p class="notice warn">The copies on {unlisted.join(", ")} are not listed, because their agents are disconnected or need an upgrade.</p>}
-      <Table result={page} columns={columns} empty="No host keeps a copy." isList />
+      <Table result={page} columns={columns} empty="No host keeps a copy." />
     </div>
   );
 }
@@ -160,7 +163,7 @@ const TRANSFER_COLUMNS: Column<VolumeTransfer>[] = [
     "Phase",
     (it) => (
       <>
-        <span class={`badge ${PHASE_TONES[it.phase] ?? "info"}`}>{sentence(it.phase)}</span> {sentence(it.detail ?? "")}
+        <span class={`badge ${PHASE_TONES[it.phase] ?? "info"}`}>{sentence(it.phase)}</span> {prose(it.detail)}
       </>
     ),
     "wide",
@@ -170,15 +173,30 @@ const TRANSFER_COLUMNS: Column<VolumeTransfer>[] = [
 const UNPROTECTED_COLUMNS: Column<UnprotectedMount>[] = [
   ["workload", "Service or job", (it) => <Names names={[it.workload]} />],
   ["path", "Mount", (it) => <code>{it.path}</code>],
-  ["reason", "Reason", (it) => sentence(it.reason), "wide"],
+  ["reason", "Reason", (it) => prose(it.reason), "wide"],
 ];
+
+/** Sends the request of `mesolith backup now`. */
+function BackUpNow(): VNode | null {
+  const may = useContext(StatusContext)?.may;
+  const own = may && !may.define ? may.namespaces[0] : undefined;
+  const label = own ? "Namespace, application or service" : "Application or service (optional; by default all volumes and the cluster)";
+  const fields = <Field name="path" label={label} placeholder="/shop" defaultValue={own && `/${own}`} required={!!own} />;
+  const build = ({ path }: Form): Request => ({ method: "POST", path: "backups", body: { path: path.trim() || null } });
+  return useMay()("define", "") ? (
+    <div class="end">
+      <Change label="Back up now" subject="volumes" fields={fields} build={build} />
+    </div>
+  ) : null;
+}
 
 function Summary({ overview, result }: { overview: BackupOverview; result: Result<BackupOverview> }): VNode {
   const { isEnabled, isRehearsal, intervalMs, retentionMs, repository, transfers, drills, unprotected } = overview;
-  const off = isRehearsal ? "Off, because this cluster is a rehearsal" : "Off. An administrator runs “mesolith backup enable”.";
+  const off = isRehearsal ? "Off, because this cluster is a rehearsal" : prose("off. An administrator runs `mesolith backup enable`.");
   const recent = transfers.filter((it, position) => !["done", "failed"].includes(it.phase) || position + ENDED_MAX >= transfers.length);
   return (
     <div class="stack">
+      {isEnabled && <BackUpNow />}
       <Properties
         items={{
           Schedule: isEnabled ? `Every ${duration(intervalMs)}, retained for ${duration(retentionMs)}` : off,
@@ -188,21 +206,19 @@ function Summary({ overview, result }: { overview: BackupOverview; result: Resul
       />
       {recent.length > 0 && (
         <Card name="Restores and moves">
-          <Rows columns={TRANSFER_COLUMNS} rows={recent.reverse()} empty="" isList />
+          <Rows columns={TRANSFER_COLUMNS} rows={recent.reverse()} empty="" />
         </Card>
       )}
-      <div>
-        <Tabs
-          tabs={[
-            ["volumes", "Volumes", <Volumes key="volumes" result={result} />],
-            ["history", "History", <History key="history" result={result} />],
-            ["copies", "Kept copies", <Copies key="copies" />],
-          ]}
-        />
-      </div>
+      <Tabs
+        tabs={[
+          ["volumes", "Volumes", <Volumes key="volumes" result={result} />],
+          ["history", "History", <History key="history" result={result} />],
+          ["copies", "Kept copies", <Copies key="copies" />],
+        ]}
+      />
       {unprotected.length > 0 && (
         <Card name="Data that no backup has">
-          <Rows columns={UNPROTECTED_COLUMNS} rows={unprotected} empty="" isList />
+          <Rows columns={UNPROTECTED_COLUMNS} rows={unprotected} empty="" />
         </Card>
       )}
     </div>

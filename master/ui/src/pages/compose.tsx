@@ -2,11 +2,11 @@
 import type { VNode } from "preact";
 import { useContext } from "preact/hooks";
 import { StatusContext } from "../api";
-import { values } from "../components/action";
-import { Empty, Header, Load } from "../components/basics";
-import { Field, useWorkloads } from "../components/builtin";
+import { Empty, Header, Load, prose } from "../components/basics";
+import { useWorkloads } from "../components/builtin";
 import { apply, type Planned, prepare } from "../components/change";
 import { Source, Stages } from "../components/editor";
+import { Field, values } from "../components/form";
 import { PlanView } from "../components/plan";
 import { editLink, StoredVariables, useStoredSource } from "../components/stored-file";
 import { sentence } from "../format";
@@ -21,7 +21,10 @@ const EXAMPLE = `services:
 
 const REMOVE_ORPHANS = (
   <label class="check">
-    <input type="checkbox" name="removeOrphans" /> Remove the project's services that the file lacks
+    <input type="checkbox" name="removeOrphans" />
+    <span>
+      Remove the project's services that the file lacks (<code>--remove-orphans</code>)
+    </span>
   </label>
 );
 
@@ -37,7 +40,7 @@ function show({ plan }: Planned<ComposePlan>): VNode {
     <>
       {plan.warnings.map((it) => (
         <p key={it} class="notice warn">
-          {it}
+          {prose(it)}
         </p>
       ))}
       <PlanView plan={{ ...plan, jobs }} />
@@ -73,7 +76,7 @@ function Draft({ group, source }: { group: string; source: StoredSource }): VNod
           Deploying this text undoes its changes. <a href={editLink(group, newer.number)}>Edit the newer file instead</a>
         </p>
       )}
-      <Stages review={reviewEdit} show={show} confirm={confirm} cancel={applicationLink(group)}>
+      <Stages title={`Edit ${group}`} review={reviewEdit} show={show} confirm={confirm} cancel={applicationLink(group)}>
         <p class="muted">
           Built images, local files and secrets stay those of release {release}. Copy your edit to the project's repository, because the
           next <code>mesolith compose up</code> replaces it.
@@ -113,15 +116,15 @@ export function ComposePage(): VNode {
   return (
     <>
       <Header parent="applications" name="Deploy a Compose file" />
-      <Stages review={review} show={show} confirm={confirm} cancel={link(["applications"])}>
+      <Stages title="Deploy a Compose file" review={review} show={show} confirm={confirm} cancel={link(["applications"])}>
         <p class="muted">
           The file must be self-contained. For one that builds images, or that mounts or includes local files, run{" "}
           <code>mesolith compose up</code>.
         </p>
         <Source name="file" label="compose.yaml" placeholder={EXAMPLE} />
         <div class="card form">
-          <Field name="name" label="Project name, unless the file has one" placeholder="shop" defaultValue={name} />
-          <Field name="namespace" label="Namespace (optional)" defaultValue={namespace ?? own} />
+          <Field name="name" label="Project name, which overrides the file's" placeholder="shop" defaultValue={name} />
+          <Field name="namespace" label={own ? "Namespace" : "Namespace (optional)"} defaultValue={namespace ?? own} required={!!own} />
           <Field name="variables" label="Variables, as in .env (optional)" placeholder="TAG=1.4" rows={2} />
           {REMOVE_ORPHANS}
         </div>

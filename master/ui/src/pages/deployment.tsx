@@ -3,13 +3,13 @@ import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { type Result, useApi } from "../api";
 import { useMay } from "../components/action";
-import { Badge, Card, Empty, Header, Load, Properties, Time } from "../components/basics";
+import { Badge, Card, Empty, Header, Load, Properties, prose, Time } from "../components/basics";
 import { useNow, useWorkloads } from "../components/builtin";
 import { Tail } from "../components/logs";
 import { Differences } from "../components/plan";
 import { Course, type History, type Sample, type Step, Steps } from "../components/rollout";
 import { DeploymentActions, RollBackFailure } from "../components/steering";
-import { duration, sentence } from "../format";
+import { duration } from "../format";
 import type { Deployment, DeploymentProgress, Service } from "../responses";
 import { link, route } from "../router";
 import { commandOf, deploymentName, explanation, plural, serviceLink, shortName } from "../workloads";
@@ -125,7 +125,7 @@ function FailedTask({ step, count }: { step: Step; count: number }): VNode {
       aside={count > 1 && `${count} tasks failed`}
     >
       <p class="lead">
-        <b>{sentence(step.message ?? "")}</b>{" "}
+        <b>{prose(step.message)}</b>{" "}
         <span class="muted">
           {shortName(task)} on {step.host} at <Time value={step.time} />
         </span>
@@ -153,7 +153,7 @@ function Moment({ id }: { id: string }): VNode {
             {states(service).map((it) => it && <Badge key={it} state={it} />)}
           </p>
           <ServiceCount service={service} />
-          {explanation(service) && <p class="muted">{sentence(explanation(service) ?? "")}</p>}
+          {explanation(service) && <p class="muted">{prose(explanation(service))}</p>}
           <ul>
             {service.instances.slice(0, INSTANCES_MAX).map(({ id, state, host, tasks: [task] }) => (
               <li key={id}>

@@ -34,7 +34,7 @@ export function Deployments(): VNode {
     (it) => [it.author, ...it.actions.map(({ service }) => service)].join(" "),
   );
   return (
-    <Table result={page} columns={DEPLOYMENT_COLUMNS} empty="No deployments." isList>
+    <Table result={page} columns={DEPLOYMENT_COLUMNS} empty="No deployments.">
       <Choice name="state" values={["running", "failed", "succeeded"]} />
     </Table>
   );

@@ -2,7 +2,7 @@
 import type { ComponentChildren, VNode } from "preact";
 import { call, refresh, useApi, useCluster } from "../api";
 import { Action, useIsLive, useMay } from "../components/action";
-import { Badge, Chips, Empty, Header, Load, Properties, Tabs, Time } from "../components/basics";
+import { Badge, Chips, Empty, Header, Load, Properties, prose, Tabs, Time } from "../components/basics";
 import { Incidents } from "../components/incidents";
 import { Logs } from "../components/stored-logs";
 import { AGENT, ALLOCATION, Choice, ClusterTable, type Column, paging, ROLE, Search, SHARE, STATE, Table } from "../components/table";
@@ -25,6 +25,8 @@ interface Framework extends Allocation {
   principal: string | null;
   /** Set if it belongs to a namespace. */
   workload: string | null;
+  /** 1 for the scheduler of services and jobs. */
+  builtin: number;
   webui_url: string | null;
   tasks: number;
   share: number;
@@ -82,7 +84,7 @@ export function Frameworks(): VNode {
         A framework is a scheduler that launches tasks. The built-in one, which runs all services and jobs, is named{" "}
         <code>marathon</code> by default.
       </p>
-      <ClusterTable endpoint="frameworks" filter={{ state }} columns={COLUMNS} sort="-share" empty="No frameworks." isList>
+      <ClusterTable endpoint="frameworks" filter={{ state }} columns={COLUMNS} sort="-share" empty="No frameworks.">
         <Choice name="state" values={["ACTIVE", "DISCONNECTED", "COMPLETED"]} />
       </ClusterTable>
     </>
@@ -104,7 +106,7 @@ function WhyNoOffer({ id }: { id: string }): VNode {
             {time && dateTime(time)} (entry {part})
           </a>
         ) : (
-          part
+          prose(part, false)
         );
       });
   const columns: Column<Verdict>[] = [
@@ -115,16 +117,16 @@ function WhyNoOffer({ id }: { id: string }): VNode {
   ];
   return (
     <div class="stack">
-      {explanation?.obstacle && <p class="notice warn">{sentence(explanation.obstacle)}</p>}
+      {explanation?.obstacle && <p class="notice warn">{prose(explanation.obstacle)}</p>}
       {explanation?.roles.map(
         (it) =>
           it.obstacle && (
             <p key={it.role} class="notice warn">
-              <b>{it.role}:</b> {it.obstacle}
+              <b>{it.role}:</b> {prose(it.obstacle)}
             </p>
           ),
       )}
-      <Table result={result} columns={columns} sort={page.sort} empty="No agents were considered." isList>
+      <Table result={result} columns={columns} sort={page.sort} empty="No agents were considered.">
         <Search name="needs" label="Needs, e.g. cpus:4;mem:1024" />
         <Choice name="verdict" counts={counts} />
         <button class="end" onClick={refresh}>
@@ -138,7 +140,7 @@ function WhyNoOffer({ id }: { id: string }): VNode {
 export function FrameworkPage({ id }: { id: string }): VNode {
   const [filter, may, isLive] = [{ framework_id: id }, useMay(), useIsLive()];
   const scope = (workload: string) => ({ prefix: "", services: [workload], framework: id });
-  const mayChange = (it: Framework): boolean => !it.removed && may("teardown", it.workload ?? undefined);
+  const mayChange = (it: Framework): boolean => !it.removed && !it.builtin && may("teardown", it.workload ?? undefined);
   return (
     <Load result={useCluster<Page<Framework>>("frameworks", filter)}>
       {({ items: [it] }) =>

@@ -1,9 +1,9 @@
 // The audit log, and the changes between two moments.
 import type { ComponentChildren, VNode } from "preact";
 import { refresh, useApi } from "../api";
-import { Badge, Load, Time } from "../components/basics";
+import { Badge, Load, prose, Time } from "../components/basics";
 import { Choice, type Column, paging, Rows, Search, Table } from "../components/table";
-import { named, type Names, sentence, title } from "../format";
+import { named, type Names, title } from "../format";
 import { link, type Params, route, update } from "../router";
 import type { Fields, Page } from "../types";
 
@@ -99,7 +99,7 @@ function UnknownNames({ filter }: { filter: Params }): VNode {
       {!loading &&
         data?.unknown.map(({ message }) => (
           <p key={message} class="notice warn" role="status">
-            {sentence(message)}
+            {prose(message)}
           </p>
         ))}
     </>
@@ -140,7 +140,6 @@ export function Events({ filter = {} }: { filter?: Params }): VNode {
             <Rows
               columns={lineColumns(names)}
               rows={items}
-              isList
               empty={next ? "No matches in this part of the history. Select Older to continue." : "No matching events."}
             />
             <footer>
@@ -187,7 +186,7 @@ export function Changes({ first }: { first: number }): VNode {
           From {place(before)} to {place(after)}
         </p>
       )}
-      <Table result={result} columns={columns} empty="Nothing changed." isList>
+      <Table result={result} columns={columns} empty="Nothing changed.">
         <Choice name="kind" counts={counts} />
       </Table>
     </>

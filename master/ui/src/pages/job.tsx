@@ -1,11 +1,12 @@
 // The page of a job.
 import type { VNode } from "preact";
-import { ActionLink, type Form, useMay } from "../components/action";
-import { Badge, Card, Header, Load, Properties, Tabs, Time } from "../components/basics";
-import { Definition, Field, useNow, useWorkloads } from "../components/builtin";
+import { ActionLink, useMay } from "../components/action";
+import { Badge, Card, Header, Load, Properties, prose, Tabs, Time } from "../components/basics";
+import { Definition, useNow, useWorkloads } from "../components/builtin";
 import { Former, Incidents } from "../components/incidents";
 import { Change, type Request, type AnyStart } from "../components/change";
 import { Editor } from "../components/editor";
+import { Field, type Form } from "../components/form";
 import { parametersOf, RunView } from "../components/run";
 import { RunTimeline } from "../components/runs";
 import { type Column, Rows } from "../components/table";
@@ -85,7 +86,7 @@ function Runs({ job }: { job: Job & { time?: number } }): VNode {
       {run && <RunView key={run} job={job.name} number={run} mayChange={job.mayChange} />}
       {job.runs.length > 0 && (
         <Card name="Runs">
-          <Rows columns={RUNS} rows={job.runs.toReversed()} empty="" isList />
+          <Rows columns={RUNS} rows={job.runs.toReversed()} empty="" />
         </Card>
       )}
       {job.skips.length > 0 && (
@@ -106,7 +107,7 @@ function View({ job }: { job: Job }): VNode {
       </Header>
       {job.reason && (
         <p class="notice warn">
-          {sentence(job.reason)}. <a href={link(["queue"])}>View the queue</a>
+          {prose(job.reason)}. <a href={link(["queue"])}>View the queue</a>
         </p>
       )}
       <Properties

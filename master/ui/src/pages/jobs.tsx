@@ -48,7 +48,7 @@ export function Jobs(): VNode {
   );
   return (
     <>
-      <Table result={page} columns={JOB_COLUMNS} empty="No jobs." isList>
+      <Table result={page} columns={JOB_COLUMNS} empty="No jobs.">
         <div class="end">{may("define", "") && <ActionLink href={link(["create", "job"])}>Create</ActionLink>}</div>
       </Table>
       {jobs.length > 0 && <RunTimeline jobs={page.data?.items ?? []} now={now} />}

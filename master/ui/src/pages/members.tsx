@@ -1,16 +1,24 @@
 // The members of each namespace, and the administrators, who alone can change both.
 import type { VNode } from "preact";
-import { request, useApi } from "../api";
-import { Action, type Form } from "../components/action";
+import { get, request, useApi } from "../api";
+import { Action } from "../components/action";
 import { Card, Empty, Load } from "../components/basics";
-import { Field, useWorkloads } from "../components/builtin";
+import { useWorkloads } from "../components/builtin";
+import { Field, type Form } from "../components/form";
 import { type Column, Rows } from "../components/table";
 import { title } from "../format";
 import type { Administrators, Identity, Member, Namespace, Namespaces } from "../responses";
 
 const GROUP = "group:";
 const LEVELS: Record<string, string> = { viewer: "Views workloads and logs", operator: "Deploys, opens shells and sets secrets" };
-const NAME = <Field name="name" label="Principal, or group:NAME for a single sign-on group" required />;
+const NAME = (
+  <>
+    <Field name="name" label="Principal, or group:NAME for a single sign-on group" parser="member" required />
+    <p class="muted">
+      This creates no account. Without single sign-on or a password, the principal needs a token: <code>mesolith token create NAME</code>
+    </p>
+  </>
+);
 
 function Name({ name }: { name: string }): VNode {
   return name.startsWith(GROUP) ? (
@@ -61,7 +69,7 @@ function Team({ namespace, mayChange }: { namespace: Namespace; mayChange: boole
   );
   return (
     <Card name={`Namespace ${namespace.name}`} aside={add}>
-      <Rows columns={columns} rows={namespace.members} empty="No members." isList />
+      <Rows columns={columns} rows={namespace.members} empty="No members." />
     </Card>
   );
 }
@@ -87,13 +95,18 @@ function AdministratorList({ names }: { names: string[] }): VNode {
   );
   return (
     <Card name="Administrators" aside={add}>
-      <Rows columns={columns} rows={names} empty="None was added, so only the ACLs decide." isList />
+      <Rows columns={columns} rows={names} empty="None was added, so only the ACLs decide." />
     </Card>
   );
 }
 
 function Lists({ namespaces, administrators }: { namespaces: Namespace[]; administrators?: string[] }): VNode {
-  const create = ({ name }: Form): Promise<unknown> => request("PUT", `namespaces/${encodeURIComponent(name.trim())}`, { members: [] });
+  const create = async (form: Form): Promise<unknown> => {
+    // The request also succeeds for a namespace that exists.
+    const [name, current] = [form.name.trim(), await get<Namespaces>("/api/workloads/namespaces", {})];
+    if (current.namespaces.some((it) => it.name === name)) throw new Error(`The namespace ${name} exists already.`);
+    return request("PUT", `namespaces/${encodeURIComponent(name)}`, { members: [] });
+  };
   return (
     <div class="stack">
       {administrators ? (

@@ -3,7 +3,7 @@ import type { VNode } from "preact";
 import { useContext } from "preact/hooks";
 import { type Result, StatusContext, useApi, useCluster } from "../api";
 import { useMay } from "../components/action";
-import { Card, Header, Load, ResourceCards, Time } from "../components/basics";
+import { Card, Header, Load, prose, ResourceCards, Time } from "../components/basics";
 import { Chart } from "../components/chart";
 import { Problems } from "../components/problems";
 import { AGENT, type Column, Rows, STATE } from "../components/table";
@@ -32,7 +32,7 @@ const failureColumns = (owner: Column<Task>): Column<Task>[] => [
   TASK,
   owner,
   STATE,
-  ["message", "Reason", (it) => it.message ?? title(it.reason ?? ""), "wide"],
+  ["message", "Reason", (it) => prose(it.message) ?? title(it.reason ?? ""), "wide"],
   AGENT,
   ["updated", "Time", (it) => <Time value={it.updated} />],
 ];
@@ -104,7 +104,7 @@ export function Overview({ samples, start, end }: { samples: Sample[]; start: nu
             {status && !status.read_only && <Quorum result={quorum} />}
           </div>
           <Card name="Recent failures" aside={<a href={link(["tasks"], { phase: "failed" })}>View all</a>}>
-            <Load result={failures}>{({ items }) => <Rows columns={columns} rows={items} empty="No failed tasks." isList />}</Load>
+            <Load result={failures}>{({ items }) => <Rows columns={columns} rows={items} empty="No failed tasks." />}</Load>
           </Card>
         </div>
       )}

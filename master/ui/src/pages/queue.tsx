@@ -1,9 +1,9 @@
 // The queue: the instances and runs that wait, in order, with their reasons and expected starts.
 import type { VNode } from "preact";
-import { Badge, Time } from "../components/basics";
+import { Badge, prose, Time } from "../components/basics";
 import { paged, useNow, useWorkloads } from "../components/builtin";
 import { type Column, Table } from "../components/table";
-import { duration, megabytes, number, sentence } from "../format";
+import { duration, megabytes, number } from "../format";
 import type { Queue as QueueResponse, QueueEntry } from "../responses";
 import { link } from "../router";
 import { plural, serviceLink } from "../workloads";
@@ -35,7 +35,7 @@ function needs({ tasks, resources: { cpus, mem, gpus }, timeLimit }: QueueEntry)
 function reason({ reason, heldOn }: QueueEntry): VNode {
   return (
     <>
-      {sentence(reason)}
+      {prose(reason)}
       {heldOn.length > 0 && <div class="muted">Capacity is held for it on {heldOn.join(", ")}</div>}
     </>
   );
@@ -64,7 +64,6 @@ export function Queue(): VNode {
       )}
       columns={columns}
       empty="Nothing is waiting."
-      isList
     >
       {total > entries.length && (
         <span class="end muted">

@@ -73,7 +73,7 @@ const MACHINES: Column<Machine>[] = [
 ];
 
 export function Offers({ filter }: { filter?: Params }): VNode {
-  return <ClusterTable endpoint="offers" filter={filter} columns={OFFERS} empty="No outstanding offers." isList />;
+  return <ClusterTable endpoint="offers" filter={filter} columns={OFFERS} empty="No outstanding offers." />;
 }
 
 export function Reservations({ filter }: { filter?: Params }): VNode {
@@ -84,7 +84,6 @@ export function Reservations({ filter }: { filter?: Params }): VNode {
       columns={RESERVATIONS}
       sort="role"
       empty="No reservations or persistent volumes."
-      isList
     >
       <Choice name="kind" values={["reservation", "volume"]} />
     </ClusterTable>
@@ -92,5 +91,5 @@ export function Reservations({ filter }: { filter?: Params }): VNode {
 }
 
 export function Maintenance(): VNode {
-  return <ClusterTable endpoint="maintenance" columns={MACHINES} sort="start" empty="No maintenance is scheduled." isList />;
+  return <ClusterTable endpoint="maintenance" columns={MACHINES} sort="start" empty="No maintenance is scheduled." />;
 }

@@ -2,8 +2,9 @@
 import type { VNode } from "preact";
 import { useMay } from "../components/action";
 import { Time } from "../components/basics";
-import { Field, paged, useWorkloads } from "../components/builtin";
+import { paged, useWorkloads } from "../components/builtin";
 import { Change, type Request } from "../components/change";
+import { Field } from "../components/form";
 import { type Column, Table } from "../components/table";
 import type { Secret, Secrets as SecretsResponse } from "../responses";
 import { link } from "../router";
@@ -68,7 +69,7 @@ export function Secrets(): VNode {
     </>
   );
   return (
-    <Table result={page} columns={COLUMNS} empty="No secrets." isList>
+    <Table result={page} columns={COLUMNS} empty="No secrets.">
       <div class="end">
         {may("define", "") && (
           <Change label="Create" subject="secret" fields={fields} build={({ name, value }) => set(name, value, "none")}>

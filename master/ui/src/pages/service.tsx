@@ -1,7 +1,7 @@
 // The page of a service.
 import type { VNode } from "preact";
 import { useIsLive, useMay } from "../components/action";
-import { Badge, Card, Header, Load, Properties, Tabs, Time } from "../components/basics";
+import { Badge, Card, Header, Load, Properties, prose, Tabs, Time } from "../components/basics";
 import { Definition, useNow, useWorkloads } from "../components/builtin";
 import { Former, Incidents } from "../components/incidents";
 import { Editor } from "../components/editor";
@@ -15,7 +15,7 @@ import { DeployVersion, ServiceActions } from "../components/steering";
 import { AGENT, type Column, Rows } from "../components/table";
 import { Terminal } from "../components/terminal";
 import { Usage } from "../components/usage";
-import { megabytes, number, sentence, title } from "../format";
+import { megabytes, number, title } from "../format";
 import type { Instance, Service, Version } from "../responses";
 import { link, route } from "../router";
 import type { Task } from "../types";
@@ -58,7 +58,7 @@ function Instances({ service }: { service: Service }): VNode {
   ];
   return (
     <Card name="Instances" aside={instances.length > INSTANCES_MAX && `The first ${INSTANCES_MAX}`}>
-      <Rows columns={columns} rows={instances.slice(0, INSTANCES_MAX)} empty="No instances." isList />
+      <Rows columns={columns} rows={instances.slice(0, INSTANCES_MAX)} empty="No instances." />
     </Card>
   );
 }
@@ -67,7 +67,7 @@ const FAILURES: Column<Task>[] = [
   ["task", "Log", (it) => <a href={link(["tasks", it.framework_id, it.task_id], { tab: "stderr" })}>{shortName(it.task_id)}</a>],
   ["time", "Failed", (it) => <Time value={it.updated} />],
   AGENT,
-  ["message", "Reason", (it) => it.message ?? title(it.reason ?? it.state), "wide"],
+  ["message", "Reason", (it) => prose(it.message) ?? title(it.reason ?? it.state), "wide"],
 ];
 
 function Facts({ service }: { service: Service }): VNode {
@@ -116,7 +116,7 @@ function Overview({ service, now }: { service: Service; now: number }): VNode {
       {lastFailure && (problem(service, now) || isDisplaced) && (
         <Card name="Log of the last failed task" aside={<Time value={lastFailure.timestamp} />}>
           <p class="lead">
-            {sentence(lastFailure.message)} <span class="muted">on {lastFailure.host}</span>
+            {prose(lastFailure.message)} <span class="muted">on {lastFailure.host}</span>
           </p>
           <Tail framework={service.frameworkId ?? ""} task={lastFailure.taskId} at={lastFailure.timestamp} />
         </Card>
@@ -126,7 +126,7 @@ function Overview({ service, now }: { service: Service; now: number }): VNode {
       <Usage name={service.id} />
       {failed.length > 0 && (
         <Card name="Recent failures">
-          <Rows columns={FAILURES} rows={failed.slice(0, FAILURES_MAX)} empty="" isList />
+          <Rows columns={FAILURES} rows={failed.slice(0, FAILURES_MAX)} empty="" />
         </Card>
       )}
     </div>
@@ -168,7 +168,7 @@ function Versions({ service }: { service: Service }): VNode {
   ];
   return (
     <Card name="Versions">
-      <Rows columns={columns} rows={service.versions} empty="" isList />
+      <Rows columns={columns} rows={service.versions} empty="" />
     </Card>
   );
 }
@@ -179,7 +179,7 @@ function Notice({ service }: { service: Service }): VNode | null {
   const tone = health(service) === "down" || deployment?.state === "failed" ? "bad" : text ? "warn" : "info";
   return (
     <p class={`notice ${tone}`}>
-      {sentence(text ?? "a deployment is running").replace(/\.?$/, ".")}{" "}
+      {prose((text ?? "a deployment is running").replace(/\.?$/, "."))}{" "}
       {deployment && <a href={link(["deployments", deployment.id])}>View the deployment</a>}
     </p>
   );

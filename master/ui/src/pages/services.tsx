@@ -1,10 +1,9 @@
 // The service table.
 import type { VNode } from "preact";
 import { ActionLink, useMay } from "../components/action";
-import { Badge, Time } from "../components/basics";
+import { Badge, prose, Time } from "../components/basics";
 import { paged, useWorkloads } from "../components/builtin";
 import { Choice, type Column, paging, Table } from "../components/table";
-import { sentence } from "../format";
 import type { ServiceSummary, Services as ServicesResponse } from "../responses";
 import { link, route } from "../router";
 import { explanation, health, isFailing, serviceLink } from "../workloads";
@@ -54,7 +53,7 @@ export const SERVICE_COLUMNS: Column<ServiceSummary>[] = [
   ["state", "State", (it) => <span class="chips">{states(it).map((state) => state && <Badge key={state} state={state} />)}</span>],
   ["serving", "Instances", (it) => <ServiceCount service={it} />],
   ["version", "Changed", (it) => <Time value={it.version} />],
-  ["", "Detail", (it) => sentence(explanation(it) ?? ""), "wide"],
+  ["", "Detail", (it) => prose(explanation(it)), "wide"],
 ];
 
 export function Services(): VNode {
@@ -71,7 +70,6 @@ export function Services(): VNode {
       columns={SERVICE_COLUMNS}
       sort={paging("id").sort}
       empty={state ? "No service has this state." : "No services."}
-      isList
     >
       <Choice name="state" values={["down", "degraded", "deploying", "healthy"]} />
       <div class="end">{may("define", "") && <ActionLink href={link(["create", "service"])}>Create</ActionLink>}</div>

@@ -3,7 +3,7 @@ import type { VNode } from "preact";
 import { useContext } from "preact/hooks";
 import { post, StatusContext, useApi, useCluster } from "../api";
 import { Action, useMay } from "../components/action";
-import { Badge, Card, Chips, Empty, Header, Load, Properties, Tabs, Time } from "../components/basics";
+import { Badge, Card, Chips, Empty, Header, Load, Properties, prose, Tabs, Time } from "../components/basics";
 import { Browser, FileView } from "../components/files";
 import { LiveUsage } from "../components/statistics";
 import { AGENT, agentLink, ALLOCATION, Choice, ClusterTable, type Column, frameworkLink, ROLE } from "../components/table";
@@ -107,7 +107,7 @@ function Why({ task }: { task: Task }): VNode {
                     <Time value={it.time} />
                   </a>
                   <span>
-                    {sentence(named(it.what, { [task.agent_id]: task.hostname }))}
+                    {prose(named(it.what, { [task.agent_id]: task.hostname }))}
                     {it.principal && <span class="muted"> · {it.principal}</span>}
                   </span>
                   {!!it.after_ms && <span class="end muted">+{duration(it.after_ms)}</span>}
@@ -133,7 +133,7 @@ function Statuses({ statuses }: Detail): VNode {
             <div>
               <Badge state={it.state} /> <span class="muted">from {it.source.toLowerCase()}</span>
               {it.reason && <p class="muted">{title(it.reason)}</p>}
-              <p>{it.message}</p>
+              <p>{prose(it.message)}</p>
             </div>
           </li>
         ))}
@@ -175,7 +175,7 @@ function TaskView(detail: Detail): VNode {
       </Header>
       {task.phase === "failed" && (
         <p class="notice bad">
-          <b>{title(task.reason ?? task.state)}.</b> {task.message}
+          <b>{title(task.reason ?? task.state)}.</b> {prose(task.message)}
         </p>
       )}
       {task.health === "unhealthy" && (
