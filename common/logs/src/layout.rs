@@ -51,6 +51,11 @@ impl Log {
         Ok(all)
     }
 
+    /// Returns the directories in which the logs of [`Self::list`] are created.
+    pub fn parents(root: &Path, framework: &str) -> [PathBuf; 3] {
+        [framework, INGRESS, FRAMEWORKS].map(|owner| root.join(owner))
+    }
+
     /// Lists the logs of all frameworks.
     pub fn all(root: &Path) -> io::Result<Vec<Self>> {
         let mut all = Vec::new();

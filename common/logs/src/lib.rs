@@ -5,6 +5,7 @@
 
 pub mod api;
 mod block;
+pub mod changes;
 pub mod filter;
 pub mod layout;
 pub mod merge;

@@ -77,17 +77,23 @@ impl Request {
         self.query.has_workload(workload).then(|| created.max(self.query.since.unwrap_or(0)))
     }
 
+    /// Lists the selected logs below `root`, each with the time from which it is selected.
+    pub fn logs(&self, root: &Path) -> io::Result<Vec<(Log, u64)>> {
+        let mut all = Log::list(root, &self.framework)?;
+        all.retain(|log| self.query.streams().iter().any(|stream| kind_of(*stream) == log.kind));
+        Ok(all
+            .into_iter()
+            .filter_map(|log| self.since(&log.workload).map(|since| (log, since)))
+            .collect())
+    }
+
     /// Reads an excerpt of each selected log below `root`.
     pub fn read(&self, root: &Path) -> io::Result<Vec<Excerpt>> {
         let pattern = self.query.pattern().map_err(io::Error::other)?;
         let mut logs = Vec::new();
-        for log in Log::list(root, &self.framework)? {
-            if self.query.streams().iter().any(|stream| kind_of(*stream) == log.kind)
-                && let Some(since) = self.since(&log.workload)
-            {
-                let starts = segments(&log.directory)?;
-                logs.extend((!starts.is_empty()).then_some((log, since, starts)));
-            }
+        for (log, since) in self.logs(root)? {
+            let starts = segments(&log.directory)?;
+            logs.extend((!starts.is_empty()).then_some((log, since, starts)));
         }
         // The logs with the most to read come last, and get what the others have left.
         logs.sort_by_key(|(log, _, starts)| {

@@ -10,6 +10,7 @@ pub mod attributes;
 mod builtin;
 pub mod pax;
 pub mod processes;
+pub mod sandbox_archive;
 pub mod tar_entries;
 #[cfg(test)]
 mod tests;

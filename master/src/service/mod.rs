@@ -42,3 +42,4 @@ pub(crate) mod takeover;
 pub(crate) mod translations;
 pub(crate) mod usage;
 pub(crate) mod webhooks;
+pub(crate) mod workload_hosts;

@@ -22,6 +22,7 @@ const TICK: Duration = Duration::from_secs(1);
 pub(crate) struct Queries {
     engine: Engine,
     pub(crate) settings: Arc<LeaderSettings>,
+    pub(super) workload_hosts: super::workload_hosts::Cache,
     live: Arc<Semaphore>,
     historical: Arc<Semaphore>,
     /// The `why` story of an old task is slow, and must not block time travel.
@@ -75,6 +76,7 @@ impl Queries {
         let queries = Arc::new(Self {
             engine: Engine::new(source),
             settings: Arc::new(settings),
+            workload_hosts: Arc::default(),
             live,
             historical,
             stories,

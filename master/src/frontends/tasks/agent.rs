@@ -4,16 +4,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
+use http::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue};
 use http::request::{Builder, Parts};
 use http::{Request, Response, StatusCode};
+use http_body_util::Full;
+use http_client::PoolError;
 use hyper::body::Incoming;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use protocol::access::Credential;
+use protocol::tls::Trust;
 use protocol_server::http::TASK_HEADER;
 use statemachine::AgentId;
 use statemachine::agent::Agent;
 
+use super::connections::{self, SHARED_BYTES_MAX};
 use crate::auth::{Realm, tokens};
 use crate::frontends::http::body::{self, ApiError, Body, boxed};
 use crate::frontends::ui::proxy;
@@ -54,6 +58,11 @@ impl<'a> Link<'a> {
         Self { task: Some(task), ..self }
     }
 
+    /// Returns the link without its confinement, and that, for a request that confines each of its parts.
+    pub(super) fn split(self) -> (Self, Option<String>) {
+        (Self { task: None, ..self }, self.task)
+    }
+
     pub(super) fn address(&self) -> &str {
         &self.agent.description.address
     }
@@ -88,12 +97,11 @@ impl<'a> Link<'a> {
         request: impl Fn() -> Builder,
         body: Bytes,
     ) -> Result<Response<Incoming>, ApiError> {
-        let full = || boxed(http_body_util::Full::new(body.clone()));
-        let response = self.exchange(request(), None, full()).await?;
+        let response = self.exchange(request(), None, body.clone()).await?;
         if response.status() != StatusCode::UNAUTHORIZED {
             return Ok(response);
         }
-        self.exchange(request(), self.credentials()?, full()).await
+        self.exchange(request(), self.credentials()?, body).await
     }
 
     /// Sends a request whose body cannot be repeated.
@@ -103,7 +111,7 @@ impl<'a> Link<'a> {
         body: Body,
     ) -> Result<Response<Incoming>, ApiError> {
         let credentials = if self.master.access.is_managed() { None } else { self.probe().await? };
-        self.exchange(request, credentials, body).await
+        self.exchange_alone(self.with_headers(request, credentials), body).await
     }
 
     /// Checks that the agent accepts this client's requests, and returns the credentials that it demands.
@@ -113,7 +121,7 @@ impl<'a> Link<'a> {
             self.promptly(self.exchange(
                 request,
                 credentials,
-                body::json(r#"{"type":"GET_HEALTH"}"#).into_body(),
+                Bytes::from_static(br#"{"type":"GET_HEALTH"}"#),
             ))
         };
         let (mut credentials, mut status) = (None, health(None).await?.status());
@@ -164,22 +172,52 @@ impl<'a> Link<'a> {
         )))
     }
 
-    async fn exchange(
-        &self,
-        mut request: Builder,
-        credentials: Option<HeaderValue>,
-        body: Body,
-    ) -> Result<Response<Incoming>, ApiError> {
+    fn with_headers(&self, mut request: Builder, credentials: Option<HeaderValue>) -> Builder {
         if let Some(credentials) = credentials {
             request = request.header(AUTHORIZATION, credentials);
         }
         if let Some(task) = &self.task {
             request = request.header(TASK_HEADER, task);
         }
-        let description = &self.agent.description;
-        let trust = proxy::trust(self.master).filter(|_| description.speaks_tls);
-        let sent =
-            proxy::exchange(self.address(), Some(&*description.hostname), trust, request, body);
+        request
+    }
+
+    fn trust(&self) -> Option<Trust> {
+        proxy::trust(self.master).filter(|_| self.agent.description.speaks_tls)
+    }
+
+    /// Sends a request, on an idle connection if it is small.
+    async fn exchange(
+        &self,
+        request: Builder,
+        credentials: Option<HeaderValue>,
+        body: Bytes,
+    ) -> Result<Response<Incoming>, ApiError> {
+        let request = self.with_headers(request, credentials);
+        if body.len() > SHARED_BYTES_MAX {
+            return self.exchange_alone(request, boxed(Full::new(body))).await;
+        }
+        let request = request.header(HOST, self.address()).body(Full::new(body));
+        let request = request.map_err(|error| self.unreachable(&error))?;
+        let pool =
+            connections::pool(self.address(), &self.agent.description.hostname, self.trust());
+        Box::pin(pool.send(request)).await.map_err(|error| match error {
+            PoolError::Connect(cause) => self.unreachable(&cause),
+            PoolError::Exchange(error) => match error.source() {
+                Some(cause) => self.unreachable(&cause),
+                None => self.unreachable(&error),
+            },
+        })
+    }
+
+    /// Sends a request on a connection of its own.
+    async fn exchange_alone(
+        &self,
+        request: Builder,
+        body: Body,
+    ) -> Result<Response<Incoming>, ApiError> {
+        let hostname = Some(&*self.agent.description.hostname);
+        let sent = proxy::exchange(self.address(), hostname, self.trust(), request, body);
         Box::pin(sent).await.map_err(|error| self.unreachable(&error))
     }
 

@@ -4,6 +4,7 @@
 pub(crate) mod agent;
 pub(crate) mod authorize;
 mod calls;
+mod connections;
 pub(crate) mod fan_out;
 mod limits;
 pub(crate) mod relay;

@@ -77,6 +77,11 @@ impl<'a> Relay<'a> {
         if response.status().is_redirection() || matches!(response.status().as_u16(), 401 | 503) {
             *response.status_mut() = StatusCode::BAD_GATEWAY;
         }
+        self.hold(response)
+    }
+
+    /// Counts the request as open until a response's body has ended.
+    pub(crate) fn hold(self, response: Response<Body>) -> Response<Body> {
         let slot = self.slot;
         let hold = move |error| {
             let _slot = &slot;

@@ -17,6 +17,7 @@ use protocol::v1::{ContainerId, TaskStatus};
 use scheduler_api::TaskAccess;
 use statemachine::task::Task;
 use statemachine::{AgentId, TaskKey};
+use task_tools::sandbox_archive::{self, AgentRequest, MasterRequest, Sandbox};
 
 use super::agent::{Link, pair};
 use super::authorize::Named;
@@ -26,6 +27,7 @@ use crate::auth::Permissions;
 use crate::frontends::http::body::{ApiError, Body};
 use crate::frontends::http::{audit, caller, leader, route};
 use crate::frontends::transport::Upload;
+use crate::frontends::ui::proxy;
 use crate::quorum::leadership::LeaderStatus;
 use crate::service::builtin::Snapshot;
 use crate::service::master::Master;
@@ -77,6 +79,7 @@ pub(super) async fn handle(
         (&Method::GET, [], _) => target.probe().await,
         (&Method::POST, ["agent"], Payload::Complete(body)) => target.call(&body).await,
         (&Method::POST, ["agent"], Payload::Arriving(upload)) => target.input(upload).await,
+        (&Method::POST, ["archive"], Payload::Complete(body)) => target.archive(&body).await,
         (&Method::POST, ["port-forward"], Payload::Arriving(upload)) => {
             target.forward(upload).await
         }
@@ -237,6 +240,31 @@ impl<'a> Target<'a> {
         } else {
             sent.await?
         }))
+    }
+
+    /// Relays an archive of files of this task and of others on its agent. Each is authorized and confined by itself.
+    async fn archive(&self, body: &[u8]) -> Result<Response<Body>, ApiError> {
+        let MasterRequest { more_tasks, selection } = serde_json::from_slice(body)
+            .map_err(|error| ApiError::BadRequest(format!("invalid request body: {error}")))?;
+        selection.check(1 + more_tasks.len()).map_err(ApiError::BadRequest)?;
+        let (link, confinement) = self.link(&Effect::Reads)?.split();
+        let relay = Relay::open(self.master, self.parts)?;
+        let mut sandboxes = vec![Sandbox { directory: self.sandbox()?, confinement }];
+        for id in &more_tasks {
+            let Some(other) = Target::find(self.master, self.parts, (self.framework, id))
+                .filter(|it| it.agent == self.agent)
+            else {
+                leader::leading(self.master, &self.parts.uri)?;
+                return Err(ApiError::Unknown(format!(
+                    "Task '{id:.200}' does not exist on this agent"
+                )));
+            };
+            let (_, confinement) = other.link(&Effect::Reads)?.split();
+            sandboxes.push(Sandbox { directory: other.sandbox()?, confinement });
+        }
+        let body = serde_json::to_vec(&AgentRequest { sandboxes, selection }).unwrap_or_default();
+        let request = || Request::post(sandbox_archive::PATH).header(CONTENT_TYPE, proxy::JSON);
+        Ok(relay.respond(link.promptly(link.send(request, body.into())).await?))
     }
 
     /// Relays `ATTACH_CONTAINER_INPUT`.

@@ -153,6 +153,8 @@ routes! {
 
     /// Read a page of the lines of services and jobs, or of their requests
     LOGS = POST "api/logs", logs::Query => logs::Page, Member, 1 << 20, Safe;
+    /// Stream a newline whenever a query may have new lines, for at most 30 seconds
+    LOG_CHANGES = POST "api/logs/changes", logs::Query => Raw, Member, 1 << 20, Safe;
     /// Show where agents ship the logs, and their problems with that
     LOG_SHIPPING = GET "api/logs/shipping", () => logs::Shipping, Administrator, SMALL, Safe;
     /// Ship the logs by OTLP or syslog
@@ -173,6 +175,8 @@ routes! {
     PROBE_TASK = GET "api/tasks/{framework}/{task}" [access], () => Value, Member, SMALL, Safe;
     /// Relay a call of the agent API about a task; an input stream has no size limit
     CALL_AGENT = POST "api/tasks/{framework}/{task}/agent", Raw => Raw, Member, LARGE, Repeated;
+    /// Download files of the sandboxes of a task, and of further tasks on its agent, as a tar archive
+    ARCHIVE_SANDBOXES = POST "api/tasks/{framework}/{task}/archive", Raw => Raw, Member, 1 << 20, Safe;
     /// Relay a connection to a port of a task
     FORWARD_PORT = POST "api/tasks/{framework}/{task}/port-forward" [port], Raw => Raw, Member, STREAMED, Repeated;
     /// Download a volume as a tar archive

@@ -1,5 +1,8 @@
 //! `/api/logs`: merges the lines that the agents store, and changes where they ship them.
 
+mod changes;
+
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -11,10 +14,10 @@ use http::request::Parts;
 use platform_state::logs::Command;
 use protocol::access::{Action, Rights};
 use scheduler_api::Relation;
-use statemachine::State;
 use statemachine::agent::Agent;
 use statemachine::framework::Framework;
 use statemachine::task::Task;
+use statemachine::{AgentId, State, Time};
 use task_logs::api::{Destination, Page, Query};
 use task_logs::filter::Tail;
 use task_logs::layout::namespace_of;
@@ -30,8 +33,8 @@ use crate::frontends::http::{caller, leader};
 use crate::frontends::tasks::fan_out;
 use crate::frontends::tasks::relay::Relay;
 use crate::quorum::replica::Machines;
-use crate::service::log_shipping;
 use crate::service::master::Master;
+use crate::service::{log_shipping, workload_hosts};
 
 /// What the ACLs must allow for all users, since a log has the lines of many tasks.
 const READING: [Action; 3] = [Action::AccessSandboxes, Action::ViewTasks, Action::ViewFrameworks];
@@ -41,6 +44,9 @@ const PAGE_BYTES: usize = 8 << 20;
 const LISTING_AGE_US: u64 = 2_000_000;
 
 pub(crate) async fn handle(call: &Call<'_>) -> Result<Response<Body>, ApiError> {
+    if call.is(&routes::LOG_CHANGES) {
+        return changes::handle(call, call.parse(&routes::LOG_CHANGES)?);
+    }
     serve! { call;
         LOGS(query) => read(call.master, call.parts, query).await?,
         LOG_SHIPPING => call.term().map(|_| log_shipping::status(call.master))?,
@@ -85,10 +91,11 @@ pub(crate) async fn read(
     let (is_first, began) = (cursor.is_none(), page.time.saturating_sub(LISTING_AGE_US));
     let mut cursor = cursor.unwrap_or(Cursor { began, ..Cursor::default() });
     let mut request = Request { query, namespaces, began: cursor.began, ..Request::default() };
+    let candidates = candidates(master, &request, (!is_first).then_some(&cursor)).await;
     let machines = master.committed.machines();
     let tasks = select_tasks(&machines, &permissions, &mut request);
     (page.is_known, page.framework_id) = (!tasks.is_empty(), request.framework.clone());
-    let agents = select_agents(&machines, &request.query, &tasks, (!is_first).then_some(&cursor));
+    let agents = select_agents(&machines, &request.query, &tasks, candidates);
     if is_first {
         cursor.agents.extend(agents.iter().map(|agent| (agent.id.0, None)));
         page.removed_hosts = removed_hosts(&machines.cluster.state, &tasks, &request.query);
@@ -203,21 +210,36 @@ fn select_tasks(
     selected
 }
 
-/// Lists the agents that can have lines, by number. That is any for a first page, since no master records where a
-/// workload has run.
+/// Returns the agents that can have lines of tasks that the state no longer lists, or `None` if any can.
+async fn candidates(
+    master: &Master,
+    request: &Request,
+    cursor: Option<&Cursor>,
+) -> Option<BTreeSet<AgentId>> {
+    if request.query.has_requests() {
+        return None;
+    } else if let Some(cursor) = cursor {
+        return Some(cursor.agents.keys().copied().map(AgentId).collect());
+    }
+    let since = Time(request.query.since.unwrap_or(0) / 1000);
+    workload_hosts::find(master, since, |workload| request.since(workload).is_some()).await
+}
+
+/// Lists the agents that can have lines, by number.
 fn select_agents(
     machines: &Machines,
     query: &Query,
     tasks: &[Arc<Task>],
-    cursor: Option<&Cursor>,
+    candidates: Option<BTreeSet<AgentId>>,
 ) -> Vec<Arc<Agent>> {
-    let used: BTreeSet<_> = tasks.iter().map(|task| task.agent).collect();
-    let agents = machines.cluster.state.agents.values().filter(|agent| {
-        let may_have_log =
-            query.has_requests() || cursor.is_none_or(|it| it.agents.contains_key(&agent.id.0));
+    let (all, used) = (
+        &machines.cluster.state.agents,
+        tasks.iter().map(|task| task.agent).collect::<BTreeSet<_>>(),
+    );
+    let candidates = candidates.unwrap_or_else(|| all.keys().copied().collect());
+    let agents = candidates.union(&used).filter_map(|id| all.get(id)).filter(|agent| {
         let was_alive = agent.unreachable_since.is_none_or(|at| Some(at.0 * 1000) >= query.since);
-        was_alive
-            && (used.contains(&agent.id) || may_have_log && !agent.description.is_apache_mesos())
+        was_alive && (used.contains(&agent.id) || !agent.description.is_apache_mesos())
     });
     agents.cloned().collect()
 }
@@ -226,7 +248,8 @@ fn select_agents(
 /// record, so its tasks stand for it.
 fn removed_hosts(state: &State, tasks: &[Arc<Task>], query: &Query) -> BTreeMap<String, u64> {
     let expired = task_logs::now().saturating_sub(AGE_MAX.as_micros() as u64);
-    let present: BTreeSet<_> = state.agents.values().map(|it| &it.description.hostname).collect();
+    let hostnames = || state.agents.values().map(|it| &it.description.hostname).collect();
+    let present: LazyCell<BTreeSet<_>, _> = LazyCell::new(hostnames);
     let gone = state.gone_agents.values().filter(|it| !present.contains(&it.hostname));
     let unregistered = tasks
         .iter()
