@@ -17,6 +17,9 @@ pub struct Exit {
     /// For a task slot: why it has closed early or run slowly. The agent logs and removes it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slot_failure: Option<String>,
+    /// For a framework's task in a [slot](crate::launch::TaskSlot): whether it was short, and has left its network unused.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub leaves_slot: bool,
     /// For a job's task: its exit code and usage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accounting: Option<Box<task_slots::Accounting>>,

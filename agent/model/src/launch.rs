@@ -40,6 +40,17 @@ pub struct ContainerLaunch {
     pub message: LaunchMessage,
     /// The log that stores its output.
     pub log: Option<WorkloadLog>,
+    /// Set if it runs in a slot of its framework.
+    pub slot: Option<TaskSlot>,
+}
+
+/// The network, shim and mount template that one task of a framework leaves to the next with the same settings.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum TaskSlot {
+    /// Nothing is prepared yet.
+    New,
+    /// That of this terminated container, which is removed only after the launch has ended.
+    After(String),
 }
 
 /// The place of a container's output among the stored logs.

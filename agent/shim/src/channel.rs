@@ -18,6 +18,7 @@ pub(crate) const PATH_BYTES_MAX: usize = 4096;
 const REPORT_BYTES_MAX: usize = 512;
 const UPDATED: &str = "1";
 const IDLE: &str = "2";
+const IDLE_IN_SLOT: &str = "3";
 
 /// A message from a shim.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,6 +27,8 @@ pub enum Report {
     Updated,
     /// The container has terminated, and the shim can run another.
     Idle,
+    /// The container has terminated, and the shim can run only the next task of its slot.
+    IdleInSlot,
     /// The shim itself has failed, for this reason.
     Failed(String),
 }
@@ -48,6 +51,7 @@ pub fn try_receive(socket: impl AsFd) -> io::Result<Option<Report>> {
         "" => None,
         UPDATED => Some(Report::Updated),
         IDLE => Some(Report::Idle),
+        IDLE_IN_SLOT => Some(Report::IdleInSlot),
         failure => Some(Report::Failed(failure.to_owned())),
     })
 }
@@ -64,6 +68,7 @@ pub(crate) fn report(report: &Report) {
     let text = match report {
         Report::Updated => UPDATED,
         Report::Idle => IDLE,
+        Report::IdleInSlot => IDLE_IN_SLOT,
         Report::Failed(cause) => cause,
     };
     let _ = send(rustix::stdio::stdout(), text.as_bytes(), SendFlags::NOSIGNAL);

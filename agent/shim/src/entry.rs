@@ -23,6 +23,7 @@ use crate::container::program::join_new_keyring;
 use crate::fork_server::{self, Role};
 use crate::inherited::{self, Inherited};
 use crate::runtime_directory::RuntimeDirectory;
+use crate::slot::FrameworkSlot;
 use crate::supervisor::Supervisor;
 use crate::{exec_in_container, memory_directory};
 
@@ -68,15 +69,16 @@ fn shim(mut directory: RuntimeDirectory) -> i32 {
     let has_keyring = join_new_keyring();
     let attributes = || (Inherited::read(), inherited::cgroups());
     let (original, mut ticks) = (attributes(), None);
+    let mut slot = None;
     for remaining in (0..CONTAINERS_MAX).rev() {
-        let record = match run(&directory, (own_process, ticks), remaining > 0) {
+        let record = match run(&directory, (own_process, ticks), &mut slot, remaining > 0) {
             Ok(Finished::Exit(status)) => return status,
             Ok(Finished::Reusable(record)) => record,
             Err(error) => return fail(&directory, &error),
         };
         let reset = groups.as_ref().ok().and_then(|groups| reset(groups).ok());
         let next = reset.filter(|()| !has_keyring || join_new_keyring()).and_then(|()| {
-            channel::report(&Report::Idle);
+            channel::report(&if slot.is_some() { Report::IdleInSlot } else { Report::Idle });
             channel::next_container()
         });
         // The agent forks a new shim for a container that stays unclaimed.
@@ -115,6 +117,7 @@ fn fail(directory: &RuntimeDirectory, error: &io::Error) -> i32 {
 fn run(
     directory: &RuntimeDirectory,
     (own_process, earlier_ticks): (Option<Process>, Option<(u64, u64)>),
+    slot: &mut Option<FrameworkSlot>,
     may_continue: bool,
 ) -> io::Result<Finished> {
     // A new session shields the shim from the terminal's Ctrl-C, and from signals that a container makes another shim's
@@ -124,6 +127,12 @@ fn run(
     // Through the working directory, later agents detect whether the runtime directory still exists.
     std::env::set_current_dir(&directory.0)?;
     let spec = directory.read_spec()?;
+    match slot {
+        // The agent forks a new shim for a container that stays unclaimed.
+        Some(slot) if !slot.admits(&spec) => return Ok(Finished::Exit(0)),
+        None if spec.has_framework_slot() => *slot = Some(FrameworkSlot::new(&spec)),
+        _ => {}
+    }
     // Opened before the claim, because the agent may send commands as soon as it sees that.
     let control = OpenOptions::new()
         .read(true)
@@ -135,8 +144,8 @@ fn run(
     if !directory.claim_to_run(own_process, earlier_ticks)? {
         return Ok(Finished::Exit(ALREADY_CLAIMED));
     }
-    let may_continue = may_continue && spec.leaves_shim_reusable();
-    let mut running = match Supervisor::new(spec, control)?.start(directory) {
+    let may_continue = may_continue && spec.may_keep_shim();
+    let mut running = match Supervisor::new(spec, control)?.start(directory, slot.as_mut()) {
         Ok(running) => running,
         Err(failure) => {
             directory
@@ -147,7 +156,15 @@ fn run(
     };
     directory.record_started(&running.process())?;
     channel::report(&Report::Updated);
-    let exit = running.supervise()?;
+    let mut exit = running.supervise()?;
+    if let Some(slot) = slot {
+        exit.leaves_slot = exit.status == Some(0)
+            && exit.killed.is_none()
+            && process_tree::reap(None).is_empty_tree
+            && slot.succeeded(running.spec());
+        exit.slot_failure = slot.take_failure();
+    }
+    let may_continue = may_continue && (slot.is_none() || exit.leaves_slot);
     // The agent may be stopped. If this fails, it repeats the removal with the runtime directory.
     let _ = memory_directory::remove(&directory.0);
     let is_single = exit.position.is_none_or(|it| it == 0);

@@ -21,7 +21,7 @@ use crate::container::spec::{ShimCommand, Spec};
 use crate::lease::Watch;
 use crate::meter::Meter;
 use crate::runtime_directory::RuntimeDirectory;
-use crate::slot::{Advance, Slot};
+use crate::slot::{Advance, FrameworkSlot, Slot};
 use crate::switchboard::{Switchboard, connect};
 
 /// Maximum length of a command. A longer line is invalid and dropped.
@@ -107,8 +107,12 @@ impl Supervisor {
         Ok(Self { spec, control, signals })
     }
 
-    /// Starts the container.
-    pub(crate) fn start(mut self, directory: &RuntimeDirectory) -> io::Result<Running> {
+    /// Starts the container, in its framework's slot if it has one.
+    pub(crate) fn start(
+        mut self,
+        directory: &RuntimeDirectory,
+        framework_slot: Option<&mut FrameworkSlot>,
+    ) -> io::Result<Running> {
         self.spec.find_sandbox();
         // A container that joins its parent ends with it.
         let lease = self.spec.lease.as_deref().filter(|_| self.spec.joined_parent.is_none());
@@ -117,14 +121,18 @@ impl Supervisor {
         let parent =
             parent.map(|process| process.open().map(|pidfd| Parent { process, pidfd })).transpose();
         let parent = parent.map_err(|_| io::Error::other("the parent container has terminated"))?;
-        let (ends, switchboard) = connect(&self.spec, directory, None)?;
-        // A nested container's spec is derived from its parent's.
-        let slot = (self.spec.is_slot && parent.is_none())
-            .then(|| Slot::new(&self.spec, directory))
-            .and_then(Result::ok);
-        let meter = (self.spec.is_job && parent.is_none()).then(|| Meter::new(&self.spec));
-        let Started { pid, status } =
-            program::start(&self.spec, parent.as_ref().map(|it| it.process), ends)?;
+        let (mut slot, mut meter) = (None, None);
+        let (Started { pid, status }, switchboard) = if let Some(own) = framework_slot {
+            own.start(&mut self.spec, directory)?
+        } else {
+            let (ends, switchboard) = connect(&self.spec, directory, None)?;
+            // A nested container's spec is derived from its parent's.
+            if parent.is_none() {
+                slot = self.spec.is_slot.then(|| Slot::new(&self.spec, directory).ok()).flatten();
+                meter = self.spec.is_job.then(|| Meter::new(&self.spec));
+            }
+            (program::start(&self.spec, parent.as_ref().map(|it| it.process), ends)?, switchboard)
+        };
         // A program that has already exited is still an unreaped child, so `/proc` lists it.
         let process = Process::find(pid.as_raw())
             .ok_or_else(|| io::Error::other("cannot find the container's process in /proc"))?;
@@ -156,6 +164,10 @@ impl Supervisor {
 impl Running {
     pub(crate) fn process(&self) -> Process {
         self.process
+    }
+
+    pub(crate) fn spec(&self) -> &Spec {
+        &self.supervisor.spec
     }
 
     /// Waits for the container's init process to exit, kills the remaining processes and returns the exit.

@@ -76,6 +76,7 @@ pub(crate) fn specify(container: &Container) -> Result<Spec, IsolateError> {
         working_directory: directory.map(PathBuf::from),
         output: container.message.prints_digest.then(digest),
         is_job: container.message.is_job,
+        may_leave_slot: container.slot.is_some(),
         streams: (container.settings.terminal)
             .map(|size| Streams { terminal: Some(size), ..Streams::default() })
             .or(runtime.map(|_| pipes)),

@@ -19,7 +19,7 @@ use agent_model::container_id;
 use agent_model::error_text::error_chain;
 use agent_model::keys::TaskKey;
 use agent_model::launch::{
-    ContainerLaunch, IsolateError, LaunchFailure, ParentExecutor, Process, WorkloadLog,
+    ContainerLaunch, IsolateError, LaunchFailure, ParentExecutor, Process, TaskSlot, WorkloadLog,
 };
 use agent_shim::container::image_root::SANDBOX;
 use agent_shim::container::spec::Spec;
@@ -86,6 +86,8 @@ pub struct Container {
     pub message: LaunchMessage,
     /// The log that stores its output.
     pub log: Option<WorkloadLog>,
+    /// Set if it runs in a slot of its framework.
+    pub slot: Option<TaskSlot>,
 }
 
 impl Container {
@@ -139,6 +141,14 @@ impl Container {
         let of_task =
             self.task.as_ref().map(|task| (task.framework_id.clone(), task.task_id.clone()));
         of_task.or_else(|| self.message.requester.clone())
+    }
+
+    /// Returns the terminated container whose slot it takes over.
+    pub(crate) fn predecessor(&self) -> Option<&str> {
+        match self.slot.as_ref()? {
+            TaskSlot::After(id) => Some(id),
+            TaskSlot::New => None,
+        }
     }
 
     /// Returns whether it is an instance of a service.
@@ -255,6 +265,7 @@ impl From<ContainerLaunch> for Container {
             network_of: launch.network_of,
             message: launch.message,
             log: launch.log,
+            slot: launch.slot,
             ..Self::default()
         }
     }

@@ -31,6 +31,8 @@ pub trait Launcher: fmt::Debug + Send + Sync {
         owner: Option<OwnedFd>,
         cancelled: CancellationToken,
     ) -> BoxFuture<'static, Result<Process, LauncherError>>;
+    /// Offers a container that is about to be launched the shim that its predecessor in a slot has left, if any.
+    fn pass_shim(&self, predecessor: &str, container_id: &str);
     /// Waits for a container that a previous agent process was starting.
     fn wait_for_start(
         &self,

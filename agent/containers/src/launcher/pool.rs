@@ -48,6 +48,8 @@ pub(super) struct ShimPool(Mutex<Shims>);
 struct Shims {
     /// By the id of the container that they run.
     busy: HashMap<String, Channel>,
+    /// The idle shims of frameworks' slots, by the id of their last container, and then by that of its successor.
+    in_slots: HashMap<String, Channel>,
     /// With the time since when they are idle, oldest first.
     idle: Vec<(Channel, Instant)>,
     is_expiring: bool,
@@ -64,6 +66,14 @@ impl ShimPool {
 
     pub(super) fn take_busy(&self, container_id: &str) -> Option<Channel> {
         self.lock().busy.remove(container_id)
+    }
+
+    pub(super) fn add_to_slot(&self, container_id: String, channel: Channel) {
+        self.lock().in_slots.insert(container_id, channel);
+    }
+
+    pub(super) fn take_from_slot(&self, container_id: &str) -> Option<Channel> {
+        self.lock().in_slots.remove(container_id)
     }
 
     pub(super) fn add_idle(self: &Arc<Self>, channel: Channel) {

@@ -99,7 +99,8 @@ impl Launcher for ShimLauncher {
         let spec = Spec { agent: self.agent.clone(), ..spec };
         let (fork_server, recycler) = (Arc::clone(&self.fork_server), Arc::clone(&self.recycler));
         let (launches, pool) = (Arc::clone(&self.launches), Arc::clone(&self.pool));
-        let (container_id, is_reusable) = (container_id.to_owned(), spec.leaves_shim_reusable());
+        let (is_reusable, keeps_shim) = (spec.leaves_shim_reusable(), spec.may_keep_shim());
+        let container_id = container_id.to_owned();
         async move {
             // A parent container can see and stall the shim of a nested one, so those take no permit.
             let mut permit = match &spec {
@@ -115,6 +116,7 @@ impl Launcher for ShimLauncher {
                     (owner.map_err(LauncherError::Shim)?, directory.clone());
                 let (fork_server, spec) = (Arc::clone(&fork_server), unwritten.take());
                 let idle = (is_reusable && tries == TRIES).then(|| pool.take_idle()).flatten();
+                let idle = idle.or_else(|| pool.take_from_slot(&container_id));
                 let recycler = Arc::clone(&recycler);
                 let channel = run_blocking(move || {
                     spec.map_or(Ok(()), |spec| recycler.create(&runtime_directory, &spec))?;
@@ -130,7 +132,7 @@ impl Launcher for ShimLauncher {
                 }
                 .map_err(LauncherError::Shim)?;
                 if let Ok(Some(process)) = directory.started() {
-                    if is_reusable {
+                    if keeps_shim {
                         pool.add_busy(container_id, channel);
                     }
                     return Ok(process);
@@ -149,6 +151,12 @@ impl Launcher for ShimLauncher {
         .boxed()
     }
 
+    fn pass_shim(&self, predecessor: &str, container_id: &str) {
+        if let Some(channel) = self.pool.take_from_slot(predecessor) {
+            self.pool.add_to_slot(container_id.to_owned(), channel);
+        }
+    }
+
     fn wait_for_start(
         &self,
         container_id: &str,
@@ -159,15 +167,21 @@ impl Launcher for ShimLauncher {
     fn wait(&self, container_id: &str) -> BoxFuture<'static, Exit> {
         let directory = self.directory(container_id);
         let (pool, channel) = (Arc::clone(&self.pool), self.pool.take_busy(container_id));
-        let recycler = Arc::clone(&self.recycler);
+        let (recycler, container_id) = (Arc::clone(&self.recycler), container_id.to_owned());
         async move {
             let is_released = if let Some(channel) = channel {
-                let is_idle = matches!(channel.receive().await, Ok(Some(Report::Idle)));
-                if is_idle {
-                    pool.add_idle(channel);
-                    recycler.release(&directory);
+                match channel.receive().await {
+                    Ok(Some(Report::Idle)) => {
+                        pool.add_idle(channel);
+                        recycler.release(&directory);
+                        true
+                    }
+                    Ok(Some(Report::IdleInSlot)) => {
+                        pool.add_to_slot(container_id, channel);
+                        true
+                    }
+                    _ => false,
                 }
-                is_idle
             } else {
                 recycler.exclude(&directory);
                 wait_for_release(&directory).await
@@ -208,6 +222,7 @@ impl Launcher for ShimLauncher {
 
     fn remove(&self, container_id: &str) -> io::Result<()> {
         self.pool.take_busy(container_id);
+        self.pool.take_from_slot(container_id);
         // The directory may contain the container's writable layer.
         self.recycler.remove(&self.directory(container_id))
     }
@@ -263,7 +278,7 @@ async fn outcome(directory: &RuntimeDirectory) -> Result<Process, LauncherError>
 /// recorded the exit; for other shims, `false` at once.
 async fn wait_for_release(directory: &RuntimeDirectory) -> bool {
     let spec = retry_on_shortage(|| directory.read_spec()).await;
-    if !spec.is_ok_and(|spec| spec.leaves_shim_reusable()) {
+    if !spec.is_ok_and(|spec| spec.may_keep_shim()) {
         return false;
     }
     wait_for_closed_control(directory).await;

@@ -1,45 +1,29 @@
-//! Handles the launch, start and termination of task and executor containers.
+//! Describes and starts the containers of tasks and executors.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use agent_model::check::LONGEST;
 use agent_model::environment::{self, ExecutorContext};
-use agent_model::error_text::error_chain;
-use agent_model::exit::{Exit, LimitedResource};
 use agent_model::keys::{ExecutorKey, TaskKey};
-use agent_model::launch::{ContainerLaunch, LaunchFailure, ParentExecutor, Process, WorkloadLog};
+use agent_model::launch::{ContainerLaunch, ParentExecutor, Process, WorkloadLog};
 use agent_model::sandbox_layout;
 use agent_model::tokens::{self, Claims};
-use container_model::{Options, Parameter};
 use protocol::access::user_of;
-use protocol::agents::{ExecutorExited, from_agent};
 use protocol::v1;
-use protocol::v1::task_status::Reason;
 use task_launch::Form;
 use task_usage::names::workload_of;
 
-use super::check::kill_cause;
-use super::client_container::end_of;
-use super::grace::{DEFAULT_KILL_GRACE, IMAGE_KILL_GRACE};
-use super::launch::ALLOWANCE_NOTE;
-use super::leave::LEAVING_GRACE_MAX;
-use super::live::{LiveContainer, Termination};
+use super::grace::{DEFAULT_KILL_GRACE, duration, kill_grace};
+use super::live::LiveContainer;
 use super::status::StatusReport;
-use super::termination::{command_ended, executor_ended, limit_exceeded, not_launched};
 use super::volumes::LiveVolumes;
-use super::{Effect, Settings, Timer, Transition};
-use crate::state::apply::framework_id;
-use crate::state::event::Event;
+use super::{Effect, Timer, Transition};
 use crate::state::{Executor, Task};
-
-/// Raw wait status of an executor whose exit status is unknown.
-pub(super) const UNKNOWN_STATUS: i32 = -1;
 
 impl Transition<'_> {
     /// Launches one of an executor's containers.
     pub(super) fn launch_container(&mut self, key: &ExecutorKey, container_id: &str) {
-        if let Some(container) = self.container(key, container_id) {
+        if let Some(mut container) = self.container(key, container_id) {
             self.live.containers.insert(container.id.clone(), LiveContainer::default());
             if let Some(live) = self.live.executors.get_mut(key) {
                 live.volumes = LiveVolumes::of(&container.share.resources);
@@ -47,6 +31,7 @@ impl Transition<'_> {
             if container.message.is_gated {
                 return self.hold_launch(key, container_id);
             }
+            container.slot = self.enter_slot(&container);
             let waits = container.needs_provisioning();
             self.effect(Effect::Launch(key.clone(), Box::new(container)));
             if let Some(task) = self.state.task_in(key, container_id).filter(|_| !waits) {
@@ -130,6 +115,7 @@ impl Transition<'_> {
                 .as_deref()
                 .and_then(|task| self.container_of_task(key, task)),
             message,
+            slot: None,
         })
     }
 
@@ -249,6 +235,7 @@ impl Transition<'_> {
         (live.networks, live.image_digest, live.skipped_edits) =
             (networks, image_digest, skipped_edits);
         let kill = live.kill_at_start.take();
+        self.remove_predecessor(container_id);
         if let Some(task) = self.state.task_in(key, container_id) {
             self.begin_checks(key, &task, container_id);
             self.report_running(&task);
@@ -291,214 +278,4 @@ impl Transition<'_> {
         let executor = self.state.executors.get(key)?;
         executor.running_containers().iter().any(|known| known == container_id).then_some(executor)
     }
-
-    pub(super) fn kill_container(&mut self, key: &ExecutorKey, grace: Duration) {
-        let Some(executor) = self.state.executors.get(key) else { return };
-        for container_id in executor.running_containers() {
-            self.effect(Effect::Kill { container_id, grace });
-        }
-    }
-
-    pub(super) fn container_not_launched(
-        &mut self,
-        key: &ExecutorKey,
-        container_id: &str,
-        error: &LaunchFailure,
-    ) {
-        if self.current(key, container_id).is_none() {
-            return;
-        }
-        let is_cancelled = matches!(error, LaunchFailure::Cancelled);
-        if !is_cancelled {
-            self.live.counts.container_launch_errors += 1;
-            let (executor_id, error) = (&key.executor_id, error_chain(error));
-            tracing::warn!(executor_id, error, "cannot launch container");
-        }
-        let no_exit = Exit::default();
-        let preemption = self.killed_by_agent(key, container_id, &no_exit).filter(|_| is_cancelled);
-        let termination = match error {
-            // Frameworks must not count this as a failure of the task.
-            LaunchFailure::Unhealthy(_) => Termination {
-                state: self.lost_state(&key.framework_id),
-                reason: Reason::GcError,
-                message: error_chain(error),
-                limitation: None,
-            },
-            LaunchFailure::DiskFull(_) => Termination {
-                state: self.lost_state(&key.framework_id),
-                reason: Reason::ContainerLimitationDisk,
-                message: error_chain(error),
-                limitation: None,
-            },
-            _ => preemption.unwrap_or_else(|| not_launched(error)),
-        };
-        match self.state.task_in(key, container_id) {
-            Some(task) => self.end_task(key, &task, &termination),
-            None => self.end_tasks(key, &termination),
-        }
-        self.container_ended(
-            key,
-            container_id,
-            &Exit { failure: Some(termination.message), ..no_exit },
-        );
-    }
-
-    pub(super) fn container_exited(&mut self, key: &ExecutorKey, container_id: &str, exit: &Exit) {
-        if self.current(key, container_id).is_none() {
-            return;
-        }
-        let preemption = self.killed_by_agent(key, container_id, exit);
-        let mut limit_exceeded = limit_exceeded(exit, self.gone_state(&key.framework_id));
-        if let Some(termination) = &mut limit_exceeded
-            && exit
-                .limitation
-                .as_ref()
-                .is_some_and(|it| matches!(it.resource, LimitedResource::Memory { .. }))
-            && self.state.executors.get(key).is_some_and(|executor| executor.is_command)
-        {
-            termination.message.push_str(ALLOWANCE_NOTE);
-        }
-        if let Some(task) = self.state.task_in(key, container_id) {
-            self.report_running(&task);
-            if let Some(known) = self.state.tasks.get(&task).filter(|known| !known.is_terminal()) {
-                let termination = limit_exceeded.or(preemption);
-                let mut update = termination
-                    .as_ref()
-                    .map_or_else(|| command_ended(exit), StatusReport::of_termination);
-                let is_killed = termination.is_none() && update.state == v1::TaskState::TaskKilled;
-                if let Some(cause) = kill_cause(known).filter(|_| is_killed) {
-                    update.message = update.message.map(|message| format!("{cause}; {message}"));
-                }
-                update.position = exit.position;
-                update.accounting = exit.accounting.as_deref().cloned();
-                self.report(&task, Some(&key.executor_id), update);
-            }
-        } else {
-            let live = self.live.executors.get(key);
-            let explicit = limit_exceeded
-                .or(preemption)
-                .or_else(|| live.and_then(|live| live.termination.clone()));
-            let termination = explicit.unwrap_or_else(|| executor_ended(exit));
-            self.end_tasks(key, &termination);
-        }
-        self.container_ended(key, container_id, exit);
-    }
-
-    /// Returns the termination for a container that the agent killed on its own initiative.
-    fn killed_by_agent(&self, key: &ExecutorKey, id: &str, exit: &Exit) -> Option<Termination> {
-        self.preemption(key, id, exit).or_else(|| self.departure(key, exit))
-    }
-
-    /// Handles a terminated container, and terminates its executor unless that has other containers.
-    fn container_ended(&mut self, key: &ExecutorKey, container_id: &str, exit: &Exit) {
-        self.notify_waiters(key, container_id, end_of(exit));
-        self.live.containers.remove(container_id);
-        self.kill_nested_in(container_id);
-        self.clean_up(container_id.to_owned());
-        if self.state.executors.get(key).is_some_and(Executor::is_default) {
-            self.task_container_ended(key, container_id);
-        } else {
-            self.end_executor(key, exit.status.unwrap_or(UNKNOWN_STATUS));
-        }
-    }
-
-    pub(super) fn unfinished(&self, key: &ExecutorKey) -> Vec<TaskKey> {
-        let tasks = self.tasks_of(key).into_iter();
-        tasks.filter(|(_, task)| !task.is_terminal()).map(|(task, _)| task).collect()
-    }
-
-    fn end_tasks(&mut self, key: &ExecutorKey, termination: &Termination) {
-        for task in self.unfinished(key) {
-            self.end_task(key, &task, termination);
-        }
-    }
-
-    pub(super) fn end_task(
-        &mut self,
-        key: &ExecutorKey,
-        task: &TaskKey,
-        termination: &Termination,
-    ) {
-        if self.state.tasks.get(task).is_some_and(|known| !known.is_terminal()) {
-            self.report(task, Some(&key.executor_id), StatusReport::of_termination(termination));
-        }
-    }
-
-    pub(super) fn end_executor(&mut self, key: &ExecutorKey, status: i32) {
-        let Some(executor) = self.state.executors.get(key) else { return };
-        let shared = executor.is_default().then(|| executor.container_id.clone());
-        self.live.counts.executors_terminated += 1;
-        if !executor.is_command {
-            self.send_exited(key, status);
-        }
-        if let Some(container_id) = shared {
-            self.clean_up(container_id);
-        }
-        self.live.executors.remove(key);
-        self.record(Event::ExecutorEnded { executor: key.clone() });
-        self.report_stopped(&key.framework_id);
-        self.leave_when_empty();
-    }
-
-    /// Reports an executor's exit to the master, once. If the message is lost, the next Hello omits the executor.
-    pub(super) fn send_exited(&mut self, key: &ExecutorKey, status: i32) {
-        if !self.live.is_connected {
-            self.live.exits_since_hello.push((key.clone(), status));
-            return;
-        }
-        self.send(from_agent::Message::ExecutorExited(ExecutorExited {
-            framework_id: key.framework_id.clone(),
-            executor_id: key.executor_id.clone(),
-            status,
-        }));
-    }
-
-    /// Returns the grace period between SHUTDOWN and the kill. It is capped while the agent drains or unregisters.
-    pub(super) fn shutdown_grace(&self, executor: &Executor) -> Duration {
-        let own = executor.info.shutdown_grace_period.as_ref();
-        let own = own.copied().map_or(self.settings.shutdown_grace, duration);
-        let drain = self.live.draining.config.as_ref();
-        let max = drain.and_then(|config| config.max_grace_period).map(duration);
-        let max = max.or(self.live.leaving.is_some().then_some(LEAVING_GRACE_MAX));
-        max.map_or(own, |max| own.min(max))
-    }
-
-    pub(super) fn framework_changed(&mut self, changed: protocol::agents::FrameworkInfoChanged) {
-        // On a full disk, the previous `FrameworkInfo` stays in use.
-        let Some(framework) = changed.framework.filter(|_| self.live.shortage.is_none()) else {
-            return;
-        };
-        if self.state.frameworks.contains_key(framework_id(&framework)) {
-            self.record(Event::FrameworkChanged { framework: crate::state::wire::Wire(framework) });
-        }
-    }
-}
-
-/// Converts a wire duration. A negative one, which the master rejects, becomes zero.
-pub(super) fn duration(info: v1::DurationInfo) -> Duration {
-    Duration::from_nanos(u64::try_from(info.nanoseconds).unwrap_or(0))
-}
-
-/// Returns the grace period of the task's kill policy, else of its Docker parameter `stop-timeout`, else the default.
-pub(super) fn kill_grace(task: &v1::TaskInfo, settings: &Settings) -> Duration {
-    let policy = task.kill_policy.as_ref().and_then(|policy| policy.grace_period).map(duration);
-    let docker =
-        task.container.as_ref().filter(|it| it.r#type() == v1::container_info::Type::Docker);
-    let has_image = docker.is_some()
-        || task.container.iter().flat_map(|it| &it.mesos).any(|it| it.image.is_some());
-    // Only the built-in scheduler sends the typed form.
-    let is_own = has_image && Form::of(task) == Form::Typed;
-    let configured = settings.docker_stop_timeout.filter(|_| is_own || docker.is_some());
-    let of_docker = docker.and_then(|container| {
-        let given = container.docker.iter().flat_map(|it| &it.parameters);
-        let parameters: Vec<_> = given.map(|it| Parameter::new(&it.key, &it.value)).collect();
-        let mut options = Options::default();
-        // An invalid parameter fails the launch.
-        options.apply(&parameters);
-        let seconds = options.process.stop_timeout.filter(|_| !settings.ignores_stop_timeout)?;
-        // As in Docker, a negative number waits indefinitely.
-        Some(u64::try_from(seconds).map_or(LONGEST, Duration::from_secs).min(LONGEST))
-    });
-    let default = if is_own { IMAGE_KILL_GRACE } else { DEFAULT_KILL_GRACE };
-    policy.or(of_docker).or(configured).unwrap_or(default)
 }

@@ -38,7 +38,7 @@ impl Transition<'_> {
 
     /// Removes everything of a container except its sandbox. Its exit status stays available.
     pub(super) fn clean_up(&mut self, container_id: String) {
-        self.live.cleaning.insert(container_id.clone(), Vec::new());
+        self.live.cleaning.entry(container_id.clone()).or_default();
         self.effect(Effect::Discard { container_id, with_sandbox: false, executor_sandbox: None });
     }
 

@@ -8,7 +8,7 @@ use protocol::v1;
 use protocol::v1::framework_info::capability::Type;
 use protocol::v1::task_status::Reason;
 
-use super::container::{duration, kill_grace};
+use super::grace::{duration, kill_grace};
 use super::status::StatusReport;
 use super::subscribe::kill_event;
 use super::{Effect, Transition};

@@ -10,7 +10,7 @@ use protocol::v1::task_status::Reason;
 use task_checks::Plan;
 use task_launch::LaunchMessage;
 
-use super::container::UNKNOWN_STATUS;
+use super::container_end::UNKNOWN_STATUS;
 use super::live::LiveExecutor;
 use super::status::StatusReport;
 use super::{Effect, Shortage, Transition};

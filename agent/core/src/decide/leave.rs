@@ -149,6 +149,7 @@ impl Transition<'_> {
     pub(super) fn leave_when_empty(&mut self) {
         self.announce_departure();
         let Some(leaving) = self.live.leaving.clone() else { return };
+        self.close_idle_slots(|_| true);
         let have_ended = self.state.executors.values().all(|executor| executor.has_ended);
         if !have_ended || leaving.unregistration == Unregistration::Pending {
             return;

@@ -16,6 +16,7 @@ use protocol::v1::{self, executor};
 use super::check::CheckState;
 use super::client_container::Reply;
 use super::discard::{Relaunch, Removal};
+use super::framework_slots::{IdleSlot, SlotSettings};
 use super::volumes::LiveVolumes;
 use super::{ContainerResponse, Shortage, StopReason};
 use crate::outlet::Outlet;
@@ -46,6 +47,8 @@ pub struct LiveState {
     pub(super) removing: BTreeMap<String, Vec<(Reply, ContainerResponse)>>,
     /// Terminated containers that are being cleaned up, with the removals to start afterwards.
     pub(super) cleaning: BTreeMap<String, Vec<Removal>>,
+    /// The terminated containers that a later task may succeed, oldest first.
+    pub(super) idle_slots: Vec<IdleSlot>,
     /// Launches that wait for the id of such a container.
     pub(super) relaunches: BTreeMap<String, Vec<Relaunch>>,
     /// Killed client containers whose termination a default executor is waiting for.
@@ -115,6 +118,10 @@ pub struct LiveContainer {
     pub(super) is_stop_permanent: bool,
     /// Whether it has exited without changing anything in its writable mounts.
     pub(super) has_spared_data: bool,
+    /// The settings of its slot, if it runs in one. They are not known after a restart.
+    pub(super) slot: Option<Box<SlotSettings>>,
+    /// The terminated container whose slot it is taking over.
+    pub(super) predecessor: Option<String>,
     /// Grace period of a kill that arrived before the start.
     pub kill_at_start: Option<Duration>,
     /// Grace period of the kill that follows its pre-stop hooks, once they have started.
@@ -222,6 +229,8 @@ pub enum Timer {
     Linger { executor: ExecutorKey, container_id: String },
     /// The exit status of this session has expired.
     ExpireSession { container_id: String },
+    /// The slot that this container has left may still be idle.
+    IdleSlot { container_id: String },
     /// Retry checkpointing [`LiveState::postponed`].
     Postponed,
     /// The master has not confirmed the unregistration.

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use agent_model::keys::{ExecutorKey, TaskKey};
 use futures::channel::oneshot;
-use protocol::agents::{Draining, ExecutorReport, Hello, TaskReport, Welcome};
+use protocol::agents::{
+    Draining, ExecutorReport, FrameworkInfoChanged, Hello, TaskReport, Welcome,
+};
 use protocol::v1::agent_info::capability::Type as Capability;
 use protocol::{rpc, v1};
 
@@ -13,7 +15,9 @@ use super::live::UPDATE_RETRY_FIRST;
 use super::{Effect, Transition};
 use crate::outlet::{Outbound, Outlet};
 use crate::state::Identity;
+use crate::state::apply::framework_id;
 use crate::state::event::Event;
+use crate::state::wire::Wire;
 
 /// The Mesos capabilities of every agent.
 pub const CAPABILITIES: [Capability; 7] = [
@@ -29,6 +33,17 @@ pub const CAPABILITIES: [Capability; 7] = [
 ];
 
 impl Transition<'_> {
+    /// Adopts the leader's new description of a framework that has tasks here.
+    pub(super) fn framework_changed(&mut self, changed: FrameworkInfoChanged) {
+        // On a full disk, the previous `FrameworkInfo` stays in use.
+        let Some(framework) = changed.framework.filter(|_| self.live.shortage.is_none()) else {
+            return;
+        };
+        if self.state.frameworks.contains_key(framework_id(&framework)) {
+            self.record(Event::FrameworkChanged { framework: Wire(framework) });
+        }
+    }
+
     pub(super) fn greet(&mut self, reply: oneshot::Sender<Box<Hello>>, with_inventory: bool) {
         let mut hello = Box::new(self.hello());
         // An id without a cluster was assigned by another cluster manager.

@@ -27,6 +27,9 @@ impl Transition<'_> {
                 }
             }
             Timer::ExpireSession { container_id } => self.expire_session(container_id),
+            Timer::IdleSlot { container_id } => {
+                self.close_idle_slots(|slot| slot.container_id == container_id);
+            }
             Timer::Postponed => self.try_postponed(),
             Timer::UnregistrationTimeout => self.unregistration(Unregistration::NotNeeded),
             Timer::Leave => self.force_stop(),

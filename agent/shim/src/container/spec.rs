@@ -164,6 +164,9 @@ pub struct Spec {
     /// Whether it may run further indexes of its array: see [`task_slots`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_slot: bool,
+    /// Whether a later task of its framework may take over its [slot](agent_model::launch::TaskSlot).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_leave_slot: bool,
 }
 
 impl Spec {
@@ -177,6 +180,25 @@ impl Spec {
             && self.joined_parent.is_none()
             && self.ends_with.is_none()
             && self.streams.is_none_or(|streams| is_plain_job && streams == Streams::OUTPUT)
+    }
+
+    /// Returns whether it runs in a framework's slot. A nested container's spec is derived from its parent's.
+    pub(crate) fn has_framework_slot(&self) -> bool {
+        self.may_leave_slot
+            && self.has_own_pids
+            && self.joined_parent.is_none()
+            && self.ends_with.is_none()
+    }
+
+    /// Returns whether the shim can start the next task of its slot. An init process is a fork of the shim, and would have
+    /// the variables of earlier tasks in its memory.
+    fn keeps_shim_in_slot(&self) -> bool {
+        self.has_framework_slot() && self.docker.as_ref().is_some_and(|it| !it.has_init)
+    }
+
+    /// Returns whether its shim may keep running after it has terminated.
+    pub fn may_keep_shim(&self) -> bool {
+        self.leaves_shim_reusable() || self.keeps_shim_in_slot()
     }
 
     /// Returns whether the host filesystem is read-only, with private temporary directories.

@@ -1,7 +1,7 @@
 //! Runs further indexes of an array in a container whose own index has succeeded: a [task slot](task_slots).
 //!
 //! They reuse its cgroups and its network namespace. Each gets a new session keyring and other namespaces, and a sandbox and
-//! a writable layer that no earlier index has changed.
+//! a writable layer that no earlier index has changed. A [`FrameworkSlot`] uses the same setup for the tasks of a framework.
 
 mod mount_points;
 mod network;
@@ -10,6 +10,7 @@ mod residue;
 mod sandbox;
 mod setup;
 mod snapshot;
+mod successor;
 
 use std::io;
 use std::time::Duration;
@@ -23,6 +24,7 @@ use self::network::Network;
 use self::residue::Residue;
 use self::sandbox::Sandboxes;
 use self::setup::Setup;
+pub(crate) use self::successor::FrameworkSlot;
 use crate::container::program::Started;
 use crate::container::spec::Spec;
 use crate::inherited::Inherited;
@@ -153,11 +155,11 @@ impl Slot {
 
     /// Releases the mounts and the sandbox after the last index, and returns why the slot has not worked as intended.
     pub(crate) fn finish(&mut self, spec: &Spec) -> Option<String> {
-        let slowed = self.setup.take().and_then(|setup| setup.failure);
+        let slowed = self.setup.take().and_then(|mut setup| setup.take_failure());
         if self.has_succeeded {
             self.sandboxes.finish(spec);
         }
-        self.failure.take().or(slowed.map(|cause| format!("cannot share its mounts: {cause}")))
+        self.failure.take().or(slowed)
     }
 
     /// Once the slot has closed, makes its `running` index the container's `own` program, which clients can then enter.

@@ -86,13 +86,32 @@ fn open_containing(files: &[Stamp], name: &str) -> io::Result<Vec<(usize, File, 
     Ok(found)
 }
 
-/// The files describe the namespace in which they were opened.
-fn open_statistics(namespace: &Path) -> io::Result<Vec<File>> {
+/// Opens files of `/proc/self/net`, which describe the namespace in which they were opened.
+fn open_in(namespace: &Path, names: [&str; 2]) -> io::Result<[io::Result<File>; 2]> {
     let own = File::open("/proc/self/ns/net")?;
     setns(File::open(namespace)?, CloneFlags::CLONE_NEWNET)?;
-    let (v4, v6) = (File::open("/proc/self/net/sockstat"), File::open("/proc/self/net/sockstat6"));
+    let files = names.map(|name| File::open(Path::new("/proc/self/net").join(name)));
     setns(own, CloneFlags::CLONE_NEWNET)?;
+    Ok(files)
+}
+
+fn open_statistics(namespace: &Path) -> io::Result<Vec<File>> {
+    let [v4, v6] = open_in(namespace, ["sockstat", "sockstat6"])?;
     Ok(std::iter::once(v4?).chain(v6.ok()).collect())
+}
+
+/// Returns whether a namespace has no socket, and has never sent or received a packet. Such a namespace has no tracked
+/// flow, no peer that knows it, and no traffic that would count for another task.
+pub(super) fn is_unused(namespace: &Path) -> io::Result<bool> {
+    let [sockets, interfaces] = open_in(namespace, ["sockstat", "dev"])?;
+    Ok(counters::number(&sockets?, "sockets: used ") == Some(0)
+        && has_no_traffic(&io::read_to_string(interfaces?)?))
+}
+
+/// Returns whether all counters in the text of `/proc/net/dev` are 0.
+fn has_no_traffic(interfaces: &str) -> bool {
+    let lines = interfaces.lines().filter_map(|line| Some(line.split_once(':')?.1));
+    lines.flat_map(str::split_whitespace).all(|counter| counter == "0")
 }
 
 /// Counts the TCP sockets, including those in `TIME_WAIT`. The line's other numbers are those of the whole host.

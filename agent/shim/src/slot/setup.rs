@@ -1,6 +1,6 @@
 //! What a slot prepares once for all its further indexes: its cgroups, its mounts, and most of its confinement.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
@@ -34,7 +34,7 @@ pub(super) struct Setup {
     /// The number of indexes before the next template.
     pause: u32,
     /// Why the indexes have no template, although their spec allows one.
-    pub(super) failure: Option<String>,
+    failure: Option<String>,
 }
 
 /// A template, with the parts of it that an index can write to.
@@ -61,15 +61,30 @@ impl SharedMounts {
 
 impl Setup {
     pub(super) fn new(spec: &mut Spec) -> io::Result<Self> {
-        let cgroups = spec.cgroups.iter().map(|file| File::options().write(true).open(file));
-        let cgroups = cgroups.collect::<io::Result<Vec<_>>>()?;
+        let cgroups = open_cgroups(spec)?;
         let mut pids = None;
-        // Such a shim runs no other container afterwards.
+        // Afterwards, such a shim runs only containers with the same confinement.
         if spec.has_own_pids {
             pids = Some(File::open("/proc/self/ns/pid")?);
             program::confine_shim(spec).map_err(io::Error::other)?;
         }
         Ok(Self { cgroups, pids, null: None, mounts: None, pause: 0, failure: None })
+    }
+
+    /// Passes the setup to a framework's next task, which has its own cgroups. `layer` is its predecessor's writable layer.
+    pub(super) fn pass_to(&mut self, spec: &mut Spec, layer: &Path) -> io::Result<()> {
+        self.cgroups = open_cgroups(spec)?;
+        spec.is_shim_confined = self.pids.is_some();
+        // An overlay stays usable when the parent of its upper and work directories is renamed.
+        let move_layer = |own: &Path| {
+            fs::create_dir_all(own.parent().unwrap_or(own)).and_then(|()| fs::rename(layer, own))
+        };
+        let own = spec.file_system.as_ref().and_then(FileSystem::layer);
+        if self.mounts.is_some() && own.is_some_and(|own| move_layer(own).is_ok()) {
+            return self.renew(spec);
+        }
+        self.mounts = None;
+        Ok(())
     }
 
     /// Discards what the last index has changed in its root filesystem.
@@ -82,6 +97,11 @@ impl Setup {
             self.pause = if mounts.was_reused { 0 } else { PAUSE_INDEXES };
         }
         spec.file_system.as_ref().map_or(Ok(()), FileSystem::discard_changes)
+    }
+
+    /// Returns, once, why it has no template although the spec allows one.
+    pub(super) fn take_failure(&mut self) -> Option<String> {
+        self.failure.take().map(|cause| format!("cannot share its mounts: {cause}"))
     }
 
     /// Opens the standard input of an image's next index. Returns `None` if that needs the ordinary `/dev/null`.
@@ -141,4 +161,8 @@ impl Setup {
             None => namespaces::enter(spec, ends, None),
         }
     }
+}
+
+fn open_cgroups(spec: &Spec) -> io::Result<Vec<File>> {
+    spec.cgroups.iter().map(|file| File::options().write(true).open(file)).collect()
 }

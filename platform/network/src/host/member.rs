@@ -286,13 +286,38 @@ impl Member {
         Ok(ready)
     }
 
+    /// Passes the interface and the address of a terminated container to another of the same workload, which changes no rule.
+    /// `rename` moves the namespace's mount point. After an error, nothing has moved.
+    pub fn move_namespace(
+        &self,
+        from: &Path,
+        to: &Path,
+        rename: impl FnOnce() -> io::Result<()>,
+    ) -> io::Result<()> {
+        let (address, mut container) = self.find(from).ok_or(io::ErrorKind::NotFound)?;
+        let (subnet, _) = self.prepare(&mut container).map_err(io::Error::other)?;
+        if !subnet.contains(&address) {
+            return Err(io::Error::other(format!("{address} is outside the subnet {subnet}")));
+        }
+        to.clone_into(&mut container.namespace);
+        let directory = self.work_dir.join(DIRECTORY);
+        // Ext4 flushes a file that is overwritten.
+        containers::remove(&directory, address);
+        containers::write(&directory, address, &container).and_then(|()| rename())?;
+        lock(&self.containers).insert(address, container);
+        Ok(())
+    }
+
+    /// Returns the address and the record of the container whose network namespace is mounted at `namespace`.
+    fn find(&self, namespace: &Path) -> Option<(Ipv4Addr, Container)> {
+        let containers = lock(&self.containers);
+        let found = containers.iter().find(|(_, it)| it.namespace == namespace);
+        found.map(|(address, container)| (*address, container.clone()))
+    }
+
     /// Disconnects the container whose network namespace is mounted at `namespace`, if there is one.
     pub fn detach(&self, namespace: &Path) -> io::Result<()> {
-        let found = lock(&self.containers)
-            .iter()
-            .find(|(_, it)| it.namespace == namespace)
-            .map(|(it, _)| *it);
-        let Some(address) = found else { return Ok(()) };
+        let Some((address, _)) = self.find(namespace) else { return Ok(()) };
         // The interface reserves the address, so it goes last.
         let removed = lock(&self.containers).remove(&address);
         containers::remove(&self.work_dir.join(DIRECTORY), address);

@@ -74,7 +74,11 @@ impl MesosContainerizer {
                 spec.streams = Some(Streams { terminal, is_session: true, has_no_input: false });
             }
             super::slot::set_value(&container, &mut spec)?;
-            spec.is_slot = parts.allows_slot(&container, &spec);
+            spec.is_slot = container.message.may_be_slot && parts.allows_slot(&container, &spec);
+            spec.may_leave_slot = spec.may_leave_slot && parts.allows_slot(&container, &spec);
+            if let Some(predecessor) = container.predecessor() {
+                parts.launcher.pass_shim(predecessor, &container.id);
+            }
             spec.lease = parts.await_lease(&container, &cancelled).await?;
             let process = parts.launcher.launch(&container.id, spec, owner, cancelled).await?;
             parts.isolate(&container.id, process)?;

@@ -1,4 +1,4 @@
-//! Decides whether a container may run further indexes of its array, and keeps their CPU time apart.
+//! Decides whether a container may be a slot, and keeps the CPU time of its indexes apart.
 
 use agent_model::launch::IsolateError;
 use agent_shim::container::filesystem::FileSystem;
@@ -35,10 +35,9 @@ fn may_configure_network(spec: &Spec) -> bool {
 }
 
 impl Components {
-    /// Returns whether the shim alone can set up a further index as this container was set up.
+    /// Returns whether the shim can set up a further index or task as this container was set up.
     pub(super) fn allows_slot(&self, container: &Container, spec: &Spec) -> bool {
-        container.message.may_be_slot
-            && container.parent.is_none()
+        container.parent.is_none()
             && !spec.awaits_owner
             && container.command.uris.is_empty()
             && spec.streams.is_none_or(|streams| streams == Streams::OUTPUT)

@@ -150,5 +150,6 @@ impl World {
 }
 
 fn framework() -> v1::FrameworkInfo {
-    v1::FrameworkInfo { id: Some(FRAMEWORK.into()), ..Default::default() }
+    let principal = Some("namespace:team".to_owned());
+    v1::FrameworkInfo { id: Some(FRAMEWORK.into()), principal, ..Default::default() }
 }

@@ -2,6 +2,7 @@
 
 mod client_containers;
 mod commits;
+mod framework_slots;
 mod invariants;
 mod master;
 mod retries;
@@ -41,6 +42,8 @@ enum Step {
         is_default: bool,
         count: usize,
     },
+    /// The master launches a confined task with one of a few sets of settings.
+    LaunchConfined(u8),
     /// The master repeats an earlier launch.
     Repeat(usize),
     Kill(usize),
@@ -77,6 +80,7 @@ fn step() -> impl Strategy<Value = Step> {
         6 => (0..2_u8, 0..4_u8, 1..4_usize).prop_map(|(executor, kind, count)| {
             Step::LaunchGroup { executor, is_default: kind > 0, count }
         }),
+        6 => (0..3_u8).prop_map(Step::LaunchConfined),
         1 => any::<usize>().prop_map(Step::Repeat),
         2 => any::<usize>().prop_map(Step::Kill),
         1 => any::<usize>().prop_map(Step::Preempt),
@@ -127,6 +131,7 @@ impl World {
             Step::LaunchGroup { executor, is_default, count } => {
                 self.launch_group(executor, is_default, count);
             }
+            Step::LaunchConfined(variant) => self.launch_confined(variant),
             Step::Repeat(number) => {
                 let position = number.checked_rem(self.launches.len());
                 if let Some(launch) =
@@ -171,6 +176,7 @@ impl World {
                 while let Some(timer) = self.live.timers.take_due(now) {
                     self.take(Input::Due(timer));
                 }
+                assert!(self.live.idle_slots.is_empty(), "an idle slot ends within a second");
             }
             Step::Unknown => self.reconcile_unknown_task(),
             Step::Reconnect => {

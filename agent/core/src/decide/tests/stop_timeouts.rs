@@ -8,7 +8,7 @@ use task_launch::{Form, LaunchMessage};
 
 use super::settings;
 use crate::decide::Settings;
-use crate::decide::container::kill_grace;
+use crate::decide::grace::kill_grace;
 
 #[test]
 fn only_services_and_jobs_with_an_image_get_dockers_default() {

@@ -10,6 +10,7 @@ use futures::channel::oneshot;
 use protocol::agents::{self, from_agent, to_agent};
 use protocol::v1;
 
+use super::framework_slots::Slots;
 use super::{FRAMEWORK, settings};
 use crate::decide::live::LiveState;
 use crate::decide::{ContainerResponse, Effect, Input, Settings, Transition};
@@ -60,6 +61,7 @@ pub(super) struct World {
     pub(super) reported: BTreeMap<TaskKey, Vec<v1::TaskStatus>>,
     /// Containers of default executors that clients have seen.
     pub(super) pods: BTreeSet<String>,
+    pub(super) slots: Slots,
     pub(super) now: Instant,
 }
 
@@ -90,6 +92,7 @@ impl World {
             client_responses: Vec::new(),
             reported: BTreeMap::new(),
             pods: BTreeSet::new(),
+            slots: Slots::default(),
             now: Instant::now(),
         };
         world.decide(|transition| transition.start("boot", &v1::AgentInfo::default()));
@@ -126,6 +129,7 @@ impl World {
         match effect {
             Effect::Launch(executor, container) => {
                 assert!(self.launched.insert(container.id.clone()), "a container is launched once");
+                self.check_slot(&container);
                 self.uncleaned.insert(container.id.clone());
                 self.containers.insert(container.id, (executor, false));
             }
@@ -151,6 +155,7 @@ impl World {
                     "{container_id} is in use"
                 );
                 assert!(!self.removing.contains(&container_id), "it is removed once");
+                self.check_slot_removal(&container_id);
                 self.exits.remove(&container_id);
                 self.removing.push(container_id);
             }
@@ -231,7 +236,11 @@ impl World {
         let Some((container_id, executor)) = self.choose(number, true) else { return };
         self.containers.remove(&container_id);
         let killed = (status == 512).then_some(KillReason::Ordered);
-        let exit = Exit { status: Some(status), killed, ..Exit::default() };
+        let leaves_slot = number % 8 != 7;
+        let exit = Exit { status: Some(status), killed, leaves_slot, ..Exit::default() };
+        if leaves_slot && status == 0 {
+            self.slots.reusable.insert(container_id.clone());
+        }
         self.exits.insert(container_id.clone(), exit.clone());
         self.take(Input::Exited { executor, container_id, exit });
     }
@@ -259,6 +268,7 @@ impl World {
         }
         assert_eq!(before, whole, "replay reproduces the state");
         self.live = LiveState::default();
+        self.slots = Slots::default();
         self.killed.clear();
         self.removing.clear();
         let running = self.state.containers();

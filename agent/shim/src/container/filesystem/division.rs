@@ -51,7 +51,7 @@ impl FileSystem {
             let (target, source) = (&mount.target, mount.host_path());
             let is_tmpfs = matches!(mount.source, Source::Memory(_));
             let is_own = is_tmpfs
-                || source == Some(spec.directory.as_path())
+                || source.is_some_and(|path| self.is_of_one_task(path, spec))
                 || targets.iter().any(|outer| target.starts_with(outer));
             let is_supported = if is_own {
                 is_tmpfs || mount.is_chosen_by_agent()

@@ -101,11 +101,12 @@ impl Seccomp {
             None if spec.is_root() => u64::MAX,
             None => 0,
         };
-        // Every task of the job gets the same filters, whether or not it becomes a slot. Another profile could deny any call
-        // of a shim.
+        // Every task of the job or framework gets the same filters, whether or not it reuses a slot. Another profile could
+        // deny any call of a shim.
         let is_image = spec.file_system.as_ref().is_some_and(FileSystem::is_image);
+        let is_divided = self.is_built_in && is_image && (spec.is_job || spec.may_leave_slot);
         let filters = match &spec.seccomp_profile {
-            None => self.compile_default(held, self.is_built_in && spec.is_job && is_image),
+            None => self.compile_default(held, is_divided),
             Some(name) => read(self.directory.as_deref(), name)
                 .and_then(|profile| profile.compile(held))
                 .map(|filters| (filters, 0)),

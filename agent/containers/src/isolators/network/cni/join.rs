@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use super::attachment::{Attachment, LOOPBACK_PLUGIN, Mapped, PluginContext};
 use super::config::Network;
 use super::host_ports::{self, port_of};
-use super::records::{lock, persist};
+use super::records::{attachments, lock, persist};
 use super::{LOOPBACK, NONE, Networks, bridge, cluster};
 use crate::container::{Container, namespaces};
 use crate::isolators::network::resolver;
@@ -39,7 +39,11 @@ impl Networks {
         if self.directory_of(id).exists() {
             return Err("CNI cleanup of a previous attachment is still pending".to_owned());
         }
-        let joined = self.attach_all(id, requested, name, container);
+        let inherited = container.predecessor().and_then(|from| self.take_over(from, id));
+        let joined = match inherited {
+            Some(attached) => self.write_etc_files(id, &attached, name, container),
+            None => self.attach_all(id, requested, name, container),
+        };
         // Cleans up now: an executor may keep running with tasks that have their own networks.
         if joined.is_ok() {
             self.track(id);
@@ -47,6 +51,35 @@ impl Networks {
             self.undo_or_warn(id);
         }
         joined
+    }
+
+    /// Moves the namespace of a slot's terminated container to its successor, and returns its attachments. Other plugins than
+    /// the cluster network's know their containers by id, so their namespaces are not moved.
+    fn take_over(&self, from: &str, to: &str) -> Option<Vec<Attachment>> {
+        let container_lock = self.container_lock(from);
+        let _guard = container_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let (old, new) = (self.directory_of(from), self.directory_of(to));
+        let mut attached = attachments(&old);
+        attached.retain(|attachment| attachment.interface != LOOPBACK);
+        let is_movable = |it: &Attachment| it.network.name == network::model::NAME;
+        if !self.has_joined(from) || !attached.iter().all(is_movable) {
+            return None;
+        }
+        // A task can write to both. Without `hosts`, recovery detaches the namespace under either name.
+        ["hosts", "resolv.conf"]
+            .iter()
+            .try_for_each(|file| fs::remove_file(old.join(file)))
+            .ok()?;
+        let rename = || fs::rename(&old, &new);
+        let moved = if attached.is_empty() {
+            rename()
+        } else {
+            self.cluster.move_namespace(&old.join("ns"), &new.join("ns"), rename)
+        };
+        if let Err(error) = &moved {
+            tracing::debug!(container_id = to, %error, "cannot take over the network of a slot");
+        }
+        moved.ok().map(|()| attached)
     }
 
     fn attach_all(
@@ -68,8 +101,7 @@ impl Networks {
         let (network_name, version) = (LOOPBACK.to_owned(), "0.4.0".to_owned());
         let network = Network { name: network_name, version, plugins: vec![loopback] };
         attach(context, &directory, LOOPBACK, network, &v1::NetworkInfo::default(), addresses)?;
-        let (mut hosts, mut attached) = (String::new(), Vec::new());
-        let mut named = BTreeSet::new();
+        let (mut attached, mut named) = (Vec::new(), BTreeSet::new());
         for (number, info) in requested.iter().enumerate() {
             let network = match self.find(info.name()) {
                 _ if info.name() == network::model::NAME => cluster::network(container),
@@ -92,15 +124,29 @@ impl Networks {
             }
             let joined =
                 attach(context, &directory, &format!("eth{number}"), network, info, addresses)?;
-            hosts.extend(joined.addresses().iter().map(|address| format!("{address} {name}\n")));
             attached.push(joined);
         }
+        self.write_etc_files(id, &attached, name, container)
+    }
+
+    /// Writes `resolv.conf`, and then `hosts`, which marks the attachment as complete.
+    fn write_etc_files(
+        &self,
+        id: &str,
+        attached: &[Attachment],
+        name: &str,
+        container: &Container,
+    ) -> Result<(), String> {
+        let (directory, addresses) =
+            (self.directory_of(id), attached.iter().flat_map(Attachment::addresses));
+        let hosts: String =
+            addresses.flat_map(|it| [it.to_string(), format!(" {name}\n")]).collect();
         let write = |file: &str, text: &str| {
             Writer::volatile()
                 .replace(&directory.join(file), text.as_bytes())
                 .map_err(|error| format!("cannot write {file}: {error}"))
         };
-        write("resolv.conf", &resolver::format(&self.dns(&attached, container.is_docker())))?;
+        write("resolv.conf", &resolver::format(&self.dns(attached, container.is_docker())))?;
         write("hosts", &format!("127.0.0.1 localhost\n::1 localhost\n{hosts}"))
     }
 
