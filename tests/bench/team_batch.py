@@ -1,4 +1,4 @@
-"""Compares arrays on a managed host with HyperQueue: default isolation, and 16 slots on both sides. Run it as root."""
+"""Compares arrays and a framework on a managed host with HyperQueue: default isolation, and 16 slots on both sides. Run it as root."""
 
 import argparse
 import sys
@@ -7,12 +7,15 @@ from datetime import datetime
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "live"))
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "protocol/python"))
 
 from batch import SLOTS, hyperqueue
-from tenants.site import Caller, site_of
+from mesolith import Cluster, Framework, Offer, State, Status, Task
+from tenants.site import MASTER_PORT, Caller, site_of
 
 # The site's agent has 8 CPUs.
-NEEDS = ["--cpus", str(8 / SLOTS), "--mem", "32"]
+CPUS, MEM = 8 / SLOTS, 32
+NEEDS = ["--cpus", str(CPUS), "--mem", str(MEM)]
 
 
 def arrays(caller: Caller, names: list[str], count: int, *flags: str) -> float:
@@ -29,6 +32,38 @@ def arrays(caller: Caller, names: list[str], count: int, *flags: str) -> float:
         runs.append(run)
     began, ended = min(run["due"] for run in runs), max(run["endedAt"] for run in runs)
     return size * len(names) / (datetime.fromisoformat(ended) - datetime.fromisoformat(began)).total_seconds()
+
+
+def framework(caller: Caller, namespace: str, count: int) -> float:
+    """Returns the tasks per second of a scheduler on the Python library, from its subscription to the last update."""
+    cluster = Cluster(f"{caller.site.host.ip}:{MASTER_PORT}", ca=f"file://{caller.site.ca}", token=caller.token, environment={})
+    scheduler = Framework("short", namespace=namespace, cluster=cluster)
+    pending = [Task(str(number), ["true"], image="plain", cpus=CPUS, mem=MEM) for number in range(count)]
+    ends: list[float] = []
+
+    def on_offers(offers: list[Offer]) -> None:
+        for offer in offers:
+            offer.refuse_seconds = 0
+            while pending and offer.fits(pending[-1]):
+                offer.launch(pending.pop())
+        if not pending:
+            scheduler.suppress()
+
+    def on_update(status: Status) -> None:
+        if status.state.is_terminal:
+            assert status.state is State.FINISHED, status
+            ends.append(time.monotonic())
+            if len(ends) == count:
+                scheduler.teardown()
+
+    began = time.monotonic()
+    scheduler.run(on_offers, on_update)
+    return count / (ends[-1] - began)
+
+
+def report(title: str, rate: float, peer: float | None) -> None:
+    ratio = f"; {rate / peer:.2f} times HyperQueue's {peer:.0f}" if peer else ""
+    print(f"{title}: {rate:.0f} tasks a second{ratio}", flush=True)
 
 
 def main() -> None:
@@ -48,9 +83,8 @@ def main() -> None:
                 ("a member's array with an image", site.bob, ["blog.a"], [image]),
                 ("a member's two competing arrays with an image and a file", site.bob, ["blog.a", "blog.b"], [image, file]),
             ]:
-                rate = arrays(caller, names, count, *flags)
-                ratio = f"; {rate / peer:.2f} times HyperQueue's {peer:.0f}" if peer else ""
-                print(f"{title}: {rate:.0f} tasks a second{ratio}", flush=True)
+                report(title, arrays(caller, names, count, *flags), peer)
+            report("a member's framework with an image", framework(site.bob, "blog", count), peer)
 
 
 if __name__ == "__main__":
