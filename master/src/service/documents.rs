@@ -119,11 +119,12 @@ pub(crate) struct Variant {
     pub(crate) has_opening: bool,
 }
 
-/// Renders the latest state once for all identical pending requests.
+/// Renders the latest state once for all identical pending requests. `narrow` drops what the view does not need of it.
 pub(crate) fn render(
     master: &Arc<Master>,
     permissions: Permissions,
     variant: &Variant,
+    narrow: impl FnOnce(&State) -> State + Send + 'static,
     build: impl FnOnce(Source<'_>) -> Document + Send + 'static,
 ) -> Job<RenderedDocument> {
     let key = format!("{:?}", (variant, permissions.whose()));
@@ -148,7 +149,7 @@ pub(crate) fn render(
         };
         let document = build(Source {
             master: &master,
-            state: &permissions.redacted(snapshot.state()),
+            state: &permissions.redacted(&narrow(snapshot.state())),
             permissions: &permissions,
             renderer: &master.documents.renderer(&permissions),
             send_opening: &send_opening,

@@ -17,6 +17,7 @@ use statemachine::{FrameworkId, State};
 
 use super::cache::{Format, Renderer};
 use super::document::Document;
+use super::selection::TaskFilter;
 use super::{
     active_executors, json, operator, partition_tasks, recovered_agents, registered_agents,
     response,
@@ -58,14 +59,27 @@ impl ResponseEncoder<'_> {
         self.response(Type::GetExecutors, (12, "get_executors"), self.executors())
     }
 
-    pub(crate) fn get_tasks(&self) -> Document {
-        self.response(Type::GetTasks, (13, "get_tasks"), self.tasks())
+    /// Encodes the selected tasks. A filter bypasses the cache, whose lists the selection would replace.
+    pub(crate) fn get_tasks(&self, filter: &TaskFilter, has_completed: bool) -> Document {
+        let selected = if *filter == TaskFilter::default() {
+            self.tasks(has_completed)
+        } else {
+            self.encoding.encode(&response::tasks(self.state, filter, has_completed)).into()
+        };
+        self.response(Type::GetTasks, (13, "get_tasks"), selected)
     }
 
-    /// Encodes some of the tasks. It bypasses the cache, whose list they would replace.
-    pub(crate) fn get_selected_tasks(&self, filter: &response::TaskFilter) -> Document {
-        let selected = self.encoding.encode(&response::tasks(self.state, filter));
-        self.response(Type::GetTasks, (13, "get_tasks"), selected.into())
+    /// Encodes the agents of a narrowed state, bypassing the cache.
+    pub(crate) fn get_selected_agents(&self) -> Document {
+        let selected = self.encoding.encode(&response::agents(self.state));
+        self.response(Type::GetAgents, (10, "get_agents"), selected.into())
+    }
+
+    /// Encodes the frameworks without their offers and resources.
+    pub(crate) fn get_brief_frameworks(&self) -> Document {
+        let brief =
+            self.encoding.encode(&response::frameworks_with(self.state, response::framework_alone));
+        self.response(Type::GetFrameworks, (11, "get_frameworks"), brief.into())
     }
 
     /// Encodes the first event of an operator's stream.
@@ -85,13 +99,13 @@ impl ResponseEncoder<'_> {
     }
 
     fn state(&self) -> Document {
-        let state = self.nest(self.lists([]), (1, "get_tasks"), self.tasks());
+        let state = self.nest(self.lists([]), (1, "get_tasks"), self.tasks(true));
         let state = self.nest(state, (2, "get_executors"), self.executors());
         let state = self.nest(state, (3, "get_frameworks"), self.frameworks());
         self.nest(state, (4, "get_agents"), self.agents())
     }
 
-    fn tasks(&self) -> Document {
+    fn tasks(&self, has_completed: bool) -> Document {
         let state = self.state;
         let list = |field, framework: &Framework, tasks: Vec<&Arc<Task>>| {
             self.elements(field, Some(framework.id), tasks, |it| {
@@ -110,8 +124,10 @@ impl ResponseEncoder<'_> {
             .frameworks
             .values()
             .chain(state.completed_frameworks.iter().map(|it| &it.framework));
-        let completed =
-            all.map(|it| list(COMPLETED_TASKS, it, it.completed.iter().collect())).collect();
+        let completed = all
+            .filter(|_| has_completed)
+            .map(|it| list(COMPLETED_TASKS, it, it.completed.iter().collect()))
+            .collect();
         self.lists([
             (TASKS, active),
             (UNREACHABLE_TASKS, unreachable),

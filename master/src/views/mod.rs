@@ -11,6 +11,7 @@ pub(crate) mod redaction;
 pub(crate) mod reservations;
 pub(crate) mod response;
 pub(crate) mod roles;
+pub(crate) mod selection;
 mod sum;
 #[cfg(test)]
 mod tenant_tests;

@@ -15,6 +15,7 @@ use statemachine::resources::Resources;
 use statemachine::task::{Executor, Task};
 use statemachine::{Connection, Role, State};
 
+use super::selection::TaskFilter;
 use super::{
     FrameworkExecutors, active_executors, is_active, offered, partition_tasks, recovered_agents,
     registered_agents, used_by_framework, used_on_agent,
@@ -26,42 +27,28 @@ use crate::wire::convert::{
 /// Builds the `GET_STATE` response for a current or historical state.
 pub fn state(state: &State) -> GetState {
     GetState {
-        get_tasks: Some(tasks(state, &TaskFilter::default())),
+        get_tasks: Some(tasks(state, &TaskFilter::default(), true)),
         get_executors: Some(executors(state)),
         get_frameworks: Some(frameworks(state)),
         get_agents: Some(agents(state)),
     }
 }
 
-/// The query parameters of `GET_TASKS`, which Mesos does not have. The default selects all tasks.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct TaskFilter {
-    pub(crate) id_prefix: String,
-    pub(crate) agent_id: Option<String>,
-}
-
 /// Builds `GET_TASKS`. There are never pending or orphan tasks.
-pub(crate) fn tasks(state: &State, filter: &TaskFilter) -> GetTasks {
-    let is_selected = |task: &&Arc<Task>| {
-        task.key.task.starts_with(filter.id_prefix.as_str())
-            && filter.agent_id.as_ref().is_none_or(|id| *id == state.agent_text(task.agent))
-    };
+pub(crate) fn tasks(state: &State, filter: &TaskFilter, has_completed: bool) -> GetTasks {
     let mut response = GetTasks::default();
-    for framework in state.frameworks.values() {
-        let write = |it: &Arc<Task>| redacted(task::write(state, framework, it));
+    for framework in
+        state.frameworks.values().chain(state.completed_frameworks.iter().map(|it| &it.framework))
+    {
+        let is_selected = filter.of(state, framework);
+        let write =
+            |it: &Arc<Task>| is_selected(it).then(|| redacted(task::write(state, framework, it)));
         let (active, unreachable) = partition_tasks(state, framework);
-        response.tasks.extend(active.into_iter().filter(is_selected).map(write));
-        response.unreachable_tasks.extend(unreachable.into_iter().filter(is_selected).map(write));
-        response.completed_tasks.extend(framework.completed.iter().filter(is_selected).map(write));
-    }
-    for completed in &state.completed_frameworks {
-        let framework = &completed.framework;
-        let ended = framework
-            .completed
-            .iter()
-            .filter(is_selected)
-            .map(|it| redacted(task::write(state, framework, it)));
-        response.completed_tasks.extend(ended);
+        response.tasks.extend(active.into_iter().filter_map(write));
+        response.unreachable_tasks.extend(unreachable.into_iter().filter_map(write));
+        if has_completed {
+            response.completed_tasks.extend(framework.completed.iter().filter_map(write));
+        }
     }
     response
 }
@@ -87,6 +74,15 @@ pub(super) fn executor(state: &State, executor: &Executor) -> get_executors::Exe
 
 /// Builds `GET_FRAMEWORKS`, including completed frameworks.
 pub(crate) fn frameworks(state: &State) -> GetFrameworks {
+    let executors = FrameworkExecutors::new(state);
+    frameworks_with(state, |it| framework(state, &executors, it))
+}
+
+/// Builds `GET_FRAMEWORKS` with a function that describes a registered framework.
+pub(super) fn frameworks_with(
+    state: &State,
+    describe: impl Fn(&Framework) -> get_frameworks::Framework,
+) -> GetFrameworks {
     let describe_completed =
         |completed: &Arc<statemachine::framework::CompletedFramework>| get_frameworks::Framework {
             active: false,
@@ -95,9 +91,8 @@ pub(crate) fn frameworks(state: &State) -> GetFrameworks {
             offer_constraints: Some(constraints::write(&completed.framework.constraints)),
             ..framework_alone(&completed.framework)
         };
-    let executors = FrameworkExecutors::new(state);
     GetFrameworks {
-        frameworks: state.frameworks.values().map(|it| framework(state, &executors, it)).collect(),
+        frameworks: state.frameworks.values().map(|it| describe(it)).collect(),
         completed_frameworks: state.completed_frameworks.iter().map(describe_completed).collect(),
         ..GetFrameworks::default()
     }

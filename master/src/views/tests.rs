@@ -15,6 +15,7 @@ use statemachine::{AgentId, FrameworkId, OperatorMessage, State, TaskState};
 
 use super::cache::ViewCache;
 use super::encoded::ResponseEncoder;
+use super::selection::{AgentFilter, TaskFilter};
 use super::{classic, operator, response};
 
 const AGENT_RESOURCES: &str = "cpus:8;mem:8192";
@@ -67,7 +68,7 @@ fn ids(tasks: &[protocol::v1::Task]) -> Vec<&str> {
 #[expect(deprecated, reason = "fields that stay empty")]
 fn tasks_are_listed_by_lifecycle_phase() {
     let (world, _) = world();
-    let listing = response::tasks(&world.state, &response::TaskFilter::default());
+    let listing = response::tasks(&world.state, &TaskFilter::default(), true);
     assert_eq!(ids(&listing.tasks), ["ends", "runs"]);
     assert_eq!(listing.tasks[0].state(), protocol::v1::TaskState::TaskFinished);
     assert_eq!(ids(&listing.unreachable_tasks), ["away"]);
@@ -149,11 +150,12 @@ fn events_show_a_framework_without_its_offers() {
 fn tasks_are_selected_by_the_start_of_their_id_and_by_agent() {
     let (world, _) = world();
     let listed = |id_prefix: &str, agent_id: Option<&str>| {
-        let filter = response::TaskFilter {
+        let filter = TaskFilter {
             id_prefix: id_prefix.into(),
             agent_id: agent_id.map(Into::into),
+            ..TaskFilter::default()
         };
-        let listing = response::tasks(&world.state, &filter);
+        let listing = response::tasks(&world.state, &filter, true);
         [listing.tasks, listing.unreachable_tasks, listing.completed_tasks].concat()
     };
     let all = listed("", None);
@@ -172,6 +174,45 @@ fn tasks_are_selected_by_the_start_of_their_id_and_by_agent() {
         assert_eq!(listed("", Some(task.agent_id.value.as_str())), expected);
     }
     assert_eq!(listed("", Some("unknown")).len(), 0);
+}
+
+#[test]
+fn agents_and_their_tasks_are_selected_by_id_and_by_hostname() {
+    let (World { state, .. }, _) = &world();
+    for agent in state.agents.values() {
+        let (id, hostname) =
+            (state.agent_text(agent.id), agent.description.hostname.to_uppercase());
+        let by_id = AgentFilter { ids: vec![id.clone(), "unknown".into()], name: None };
+        assert!(by_id.narrow(state).agents.keys().eq([&agent.id]));
+        let own = response::tasks(
+            state,
+            &TaskFilter { agent_id: Some(id.clone()), ..TaskFilter::default() },
+            false,
+        );
+        assert!(own.completed_tasks.is_empty());
+        for name in [id, hostname, format!("S{}", agent.id.0)] {
+            assert!(
+                AgentFilter { ids: Vec::new(), name: Some(name.clone()) }
+                    .narrow(state)
+                    .agents
+                    .contains_key(&agent.id)
+            );
+            let named = response::tasks(
+                state,
+                &TaskFilter { agent: Some(name), ..TaskFilter::default() },
+                false,
+            );
+            assert!(own.tasks.iter().all(|task| named.tasks.contains(task)));
+        }
+    }
+    assert!(
+        AgentFilter { ids: Vec::new(), name: Some("unknown".into()) }
+            .narrow(state)
+            .agents
+            .is_empty()
+    );
+    let of_other = TaskFilter { workload: Some("other".into()), ..TaskFilter::default() };
+    assert!(response::tasks(state, &of_other, true).tasks.is_empty());
 }
 
 fn check_page(world: &World, change: impl FnOnce(&mut classic::Page), expected: &[&str]) {
@@ -280,8 +321,14 @@ fn check_cache(state: &State, cache: &ViewCache) {
     ];
     let [json, protobuf] = [ContentType::Json, ContentType::Protobuf].map(|encoding| {
         let it = ResponseEncoder { state, renderer, encoding };
-        [it.get_state(), it.get_tasks(), it.get_agents(), it.get_executors(), it.get_frameworks()]
-            .map(|document| document.into_chunks().concat())
+        [
+            it.get_state(),
+            it.get_tasks(&TaskFilter::default(), true),
+            it.get_agents(),
+            it.get_executors(),
+            it.get_frameworks(),
+        ]
+        .map(|document| document.into_chunks().concat())
     });
     assert_eq!(protobuf.map(|bytes| Response::decode(&bytes[..]).expect("valid")), expected);
     assert_eq!(

@@ -120,6 +120,7 @@ fn parameters(route: &Route) -> Vec<Value> {
             }
             "number" | "release" if place == "query" => ("integer", "The number of a release."),
             "prefix" => ("string", "Lists only those whose id or name starts with this text."),
+            "details" => ("boolean", "Adds everything about each listed service or job."),
             "brief" => (
                 "boolean",
                 "Lists only the latest failure among an array's attempts, and no slots or `spec` of a run.",

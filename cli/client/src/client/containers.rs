@@ -4,7 +4,6 @@ use std::convert::Infallible;
 use std::pin::pin;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::StreamExt;
 use http::Method;
 use http_body_util::{BodyExt, StreamBody};
@@ -105,9 +104,9 @@ impl Containers {
         call: &Call,
         headers: &[(&str, &str)],
     ) -> Result<Incoming, ContainerError> {
-        let body = http_body_util::Full::new(Bytes::from(pb::to_vec(call)));
         let (server, path) = self.0.api();
-        let exchange = Box::pin(wire::exchange(server, (Method::POST, &path), headers, body));
+        let exchange =
+            Box::pin(wire::send(server, (Method::POST, &path), headers, pb::to_vec(call)));
         let reply = unless_silent(&self.0.agent, HEARTBEAT_SECONDS, exchange).await??;
         let status = reply.status();
         // Only 200 is a success: 202 means that another container has the id.

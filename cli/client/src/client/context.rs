@@ -86,10 +86,14 @@ pub(super) fn prefer_responsive(masters: &mut [Address]) {
     masters.sort_by_key(|it| RESPONDED.get() != Some(it));
 }
 
-/// Returns the context to refresh, and a master that can be asked.
-pub(super) fn refreshable() -> Option<(&'static str, &'static Context, &'static Address)> {
-    let (name, context) = selected().filter(|it| it.1.ca.is_some())?;
-    Some((name, context, RESPONDED.get()?))
+/// Returns the first master that has responded.
+pub(super) fn responsive() -> Option<&'static Address> {
+    RESPONDED.get()
+}
+
+/// Returns the context to refresh, with its name.
+pub(super) fn refreshable() -> Option<&'static (String, Context)> {
+    selected().filter(|it| it.1.ca.is_some())
 }
 
 /// Stores a refreshed context, unless another command has replaced it meanwhile.

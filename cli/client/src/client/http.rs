@@ -79,7 +79,12 @@ tokio::task_local! {
 
 /// Runs requests whose work takes many round trips to an outside server. The master limits each of its steps.
 pub(super) async fn long_running<T>(requests: impl Future<Output = T>) -> T {
-    RESPONSE_TIMEOUT_OVERRIDE.scope(LONG_RESPONSE_TIMEOUT, requests).await
+    within(LONG_RESPONSE_TIMEOUT, requests).await
+}
+
+/// Runs requests with another timeout for their response heads.
+pub(super) async fn within<T>(limit: Duration, requests: impl Future<Output = T>) -> T {
+    RESPONSE_TIMEOUT_OVERRIDE.scope(limit, requests).await
 }
 
 /// Sends one request, with a timeout for the response head.
@@ -89,19 +94,27 @@ pub(super) async fn request(
     headers: &[(&str, &str)],
     body: Vec<u8>,
 ) -> Result<HttpResponse, HttpError> {
-    let (is_shared, body) = (body.len() <= SHARED_BYTES_MAX, Full::new(Bytes::from(body)));
-    let exchange = async {
-        if !is_shared {
-            return Box::pin(exchange(address, (method, path), headers, body)).await;
-        }
-        let request = build(address, (method, path), headers, body)?;
-        Box::pin(pool(address).send(request)).await.map_err(|error| match error {
-            PoolError::Connect(cause) => HttpError::Connect(address.clone(), cause),
-            PoolError::Exchange(cause) => HttpError::Exchange(address.clone(), cause),
-        })
-    };
     let limit = RESPONSE_TIMEOUT_OVERRIDE.try_with(|it| *it).unwrap_or(RESPONSE_TIMEOUT);
-    timeout(limit, exchange).await.map_err(|_| HttpError::Silent(address.clone()))?
+    let sent = timeout(limit, send(address, (method, path), headers, body));
+    sent.await.map_err(|_| HttpError::Silent(address.clone()))?
+}
+
+/// Sends one request, without a timeout for the response.
+pub(super) async fn send(
+    address: &Address,
+    (method, path): (Method, &str),
+    headers: &[(&str, &str)],
+    body: Vec<u8>,
+) -> Result<HttpResponse, HttpError> {
+    let (is_shared, body) = (body.len() <= SHARED_BYTES_MAX, Full::new(Bytes::from(body)));
+    if !is_shared {
+        return Box::pin(exchange(address, (method, path), headers, body)).await;
+    }
+    let request = build(address, (method, path), headers, body)?;
+    Box::pin(pool(address).send(request)).await.map_err(|error| match error {
+        PoolError::Connect(cause) => HttpError::Connect(address.clone(), cause),
+        PoolError::Exchange(cause) => HttpError::Exchange(address.clone(), cause),
+    })
 }
 
 /// Reads the complete body of a response.

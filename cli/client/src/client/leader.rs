@@ -7,6 +7,7 @@ use http::{Method, StatusCode};
 use tokio::time::{Instant, sleep};
 
 use super::address::Address;
+use super::cache::Cache;
 use super::http::{self as wire, HttpError, HttpResponse};
 use super::source::MasterSource;
 use super::{forwarding, trust};
@@ -39,6 +40,7 @@ pub struct Leader {
     election_timeout: Duration,
     /// Whether any master may serve reads.
     anywhere: bool,
+    pub(super) cache: Cache,
 }
 
 /// Why no leader was found.
@@ -77,7 +79,13 @@ impl Leader {
 
     /// Finds the leader through the values of `--master`.
     pub fn new(sources: Vec<MasterSource>) -> Self {
-        Self { sources, retry_timeout: None, election_timeout: ELECTION_TIMEOUT, anywhere: false }
+        Self {
+            sources,
+            retry_timeout: None,
+            election_timeout: ELECTION_TIMEOUT,
+            anywhere: false,
+            cache: Cache::default(),
+        }
     }
 
     /// Returns the masters to contact, reading ZooKeeper if necessary.
@@ -135,6 +143,12 @@ impl Leader {
         headers: &[(&str, &str)],
         body: &[u8],
     ) -> Result<(Address, HttpResponse), LeaderError> {
+        // Concurrent requests print one notice.
+        static HAS_NOTICED: AtomicBool = AtomicBool::new(false);
+        if is_change(headers) {
+            self.stop_caching();
+            super::login::note_change(path);
+        }
         let headers = &[headers, if self.anywhere { &[ANYWHERE] } else { &[] }].concat();
         let retry_timeout = self.retry_timeout.unwrap_or(self.election_timeout);
         let mut notice_at =
@@ -161,9 +175,11 @@ impl Leader {
             };
             super::context::prefer_responsive(&mut masters);
             for master in &masters {
+                super::login::start_refresh(master);
                 match send(master, (&method, path), headers, body).await {
                     Attempt::Responded(address, reply) => {
                         super::context::note_response(&address);
+                        HAS_NOTICED.store(false, Ordering::Relaxed);
                         return Ok((address, reply));
                     }
                     Attempt::Elsewhere(text) => (last, elsewhere) = (text, true),
@@ -182,7 +198,9 @@ impl Leader {
                     _ => LeaderError::NoLeader(retry_timeout, last),
                 });
             }
-            if notice_at.take_if(|at| *at <= Instant::now()).is_some() {
+            if notice_at.take_if(|at| *at <= Instant::now()).is_some()
+                && !HAS_NOTICED.swap(true, Ordering::Relaxed)
+            {
                 say(&format!("no leading master responds; retrying for up to {retry_timeout:?}"));
             }
             sleep(RETRY_INTERVAL).await;

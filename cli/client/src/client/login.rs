@@ -1,8 +1,13 @@
 //! Keeps the masters and the CA of a context current.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::thread::JoinHandle;
+
 use contexts::Context;
 use pki::api::Cluster;
 
+use super::address::Address;
 use super::context::{self, REFRESH_TIMEOUT};
 use super::leader::Leader;
 use super::trust::OtherCluster;
@@ -23,21 +28,56 @@ pub(crate) async fn discover(context: &Context, leader: &Leader) -> anyhow::Resu
     Ok(Context { discovered: masters, ..next })
 }
 
-/// Refreshes the context of a command that has reached a master. The next command tries again after a failure.
+/// The refresh that runs beside the command, so that it adds no round trips.
+static EARLY: Mutex<Option<JoinHandle<anyhow::Result<Context>>>> = Mutex::new(None);
+static IS_OUTDATED: AtomicBool = AtomicBool::new(false);
+
+fn early() -> MutexGuard<'static, Option<JoinHandle<anyhow::Result<Context>>>> {
+    EARLY.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Starts the refresh at the first request of a command.
+pub(super) fn start_refresh(master: &Address) {
+    static HAS_STARTED: AtomicBool = AtomicBool::new(false);
+    if let Some((_, context)) = context::refreshable()
+        && !HAS_STARTED.swap(true, Ordering::Relaxed)
+    {
+        let master = master.clone();
+        *early() = std::thread::Builder::new().spawn(move || read(context, master)).ok();
+    }
+}
+
+/// Discards the early refresh if a change can affect the masters or the CA.
+pub(super) fn note_change(path: &str) {
+    if !path.starts_with(routes::WORKLOADS) {
+        IS_OUTDATED.store(true, Ordering::Relaxed);
+    }
+}
+
+fn read(context: &Context, master: Address) -> anyhow::Result<Context> {
+    let (runtime, leader) = (
+        tokio::runtime::Builder::new_current_thread().enable_all().build()?,
+        Leader::among(&[master]),
+    );
+    let found = runtime.block_on(async {
+        tokio::time::timeout(REFRESH_TIMEOUT, discover(context, &leader)).await
+    });
+    runtime.shutdown_background();
+    found?
+}
+
+/// Stores the refreshed context of a command that has reached a master. The next command tries again after a failure.
 pub fn refresh_context() {
-    let Some((name, context, master)) = context::refreshable() else { return };
-    let refresh = || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let leader = Leader::among(std::slice::from_ref(master));
-        let found = runtime.block_on(async {
-            tokio::time::timeout(REFRESH_TIMEOUT, discover(context, &leader)).await
-        });
-        runtime.shutdown_background();
-        Some(found??)
-            .filter(|it| it != context)
-            .map_or(Ok(()), |it| context::store(name, context, it))
+    let Some(((name, context), master)) = context::refreshable().zip(context::responsive()) else {
+        return;
     };
-    if let Err(error) = refresh() {
+    let early = early().take().filter(|_| !IS_OUTDATED.load(Ordering::Relaxed));
+    let found = early
+        .and_then(|thread| thread.join().ok()?.ok())
+        .map_or_else(|| read(context, master.clone()), Ok);
+    let stored = found
+        .and_then(|new| if new == *context { Ok(()) } else { context::store(name, context, new) });
+    if let Err(error) = stored {
         tracing::debug!(%error, "cannot refresh the context");
     }
 }

@@ -3,6 +3,7 @@
 mod address;
 mod audit_stream;
 mod backup;
+mod cache;
 mod containers;
 mod context;
 mod daemon_flags;
@@ -32,6 +33,7 @@ mod tasks;
 mod trust;
 mod typed;
 mod volumes;
+mod watch;
 
 pub use address::Address;
 pub(crate) use audit_stream::AuditStreamError;
@@ -60,3 +62,4 @@ pub use trust::{ClientSecurity, OtherCluster};
 pub(crate) use trust::{REASON, principal, rpc_credential, set_credential, trust};
 pub use typed::ServiceError;
 pub(crate) use volumes::AgentVolume;
+pub(crate) use watch::Watch;

@@ -6,7 +6,6 @@ use std::time::Duration;
 use anyhow::Context;
 use http::StatusCode;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use protocol::v1::master::call::Type;
 use protocol::v1::master::response::get_agents::Agent;
 use protocol::v1::{AgentId, Task};
 use serde::Deserialize;
@@ -236,7 +235,7 @@ impl AgentRoute {
 
 /// Returns an agent's address.
 async fn address(leader: &Leader, agent_id: &str) -> anyhow::Result<Address> {
-    let agents = leader.operate(Type::GetAgents).await?.get_agents.unwrap_or_default().agents;
+    let agents = leader.agents_with_ids(&[agent_id]).await?.agents;
     let has_id = |id: &AgentId| id.value == agent_id;
     let agent = agents.into_iter().find(|agent| agent.agent_info.id.as_ref().is_some_and(has_id));
     listen_address(&agent.with_context(|| format!("agent {agent_id} is not registered"))?)

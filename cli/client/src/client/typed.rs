@@ -15,6 +15,9 @@ use super::operator::OperatorError;
 /// Masters of the previous release omit keys from their responses to a client without this header.
 const USER_AGENT: &str = concat!("mesolith/", env!("CARGO_PKG_VERSION"));
 
+pub(super) const HEADERS: [(&str, &str); 3] =
+    [("content-type", "application/json"), ("accept", PROBLEM_JSON), ("user-agent", USER_AGENT)];
+
 /// A request that the master rejected.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
@@ -89,17 +92,21 @@ impl Leader {
 
     /// Like [`Self::call`], for a dry run, whose response has another type.
     pub(crate) async fn call_as<R: DeserializeOwned>(&self, request: Request) -> anyhow::Result<R> {
-        parse(&Box::pin(self.exchange(&request)).await?.1)
+        parse(&Box::pin(self.fetch(&request)).await?)
+    }
+
+    async fn fetch(&self, request: &Request) -> anyhow::Result<Bytes> {
+        let send = || async { anyhow::Ok(self.exchange(request).await?.1) };
+        if request.route.method != "GET" {
+            return send().await;
+        }
+        self.cache.cell(request.target()).get_or_try_init(send).await.cloned()
     }
 
     /// Returns the master that served a request, and the body of its response.
     pub(super) async fn exchange(&self, request: &Request) -> anyhow::Result<(Address, Bytes)> {
         let (method, key) = (request.route.method.parse::<Method>()?, new_key());
-        let mut headers = vec![
-            ("content-type", "application/json"),
-            ("accept", PROBLEM_JSON),
-            ("user-agent", USER_AGENT),
-        ];
+        let mut headers = HEADERS.to_vec();
         // The key also marks the request as a change, whose outcome is unknown without a response.
         let is_change = method != Method::GET && request.route != routes::LOGS.route();
         headers.extend(is_change.then_some((IDEMPOTENCY_KEY, key.as_str())));

@@ -2,7 +2,6 @@
 
 use anyhow::bail;
 use protocol::v1::FrameworkInfo;
-use protocol::v1::master::call::Type;
 use task_usage::names::{NAMESPACE_PREFIX, of_framework};
 
 use crate::client::Leader;
@@ -25,7 +24,7 @@ pub(crate) fn is_named(info: &FrameworkInfo, name: &str) -> bool {
 impl Leader {
     /// Resolves a framework's id or name. A name refers to a completed framework only if no other has it.
     pub(crate) async fn find_framework(&self, name: &str) -> anyhow::Result<Option<String>> {
-        let all = self.operate(Type::GetFrameworks).await?.get_frameworks.unwrap_or_default();
+        let all = self.brief_frameworks().await?;
         let [registered, completed] = [all.frameworks, all.completed_frameworks].map(|list| {
             let infos = list.into_iter().map(|it| it.framework_info);
             infos.filter_map(|info| Some((info.id.clone()?.value, info))).collect::<Vec<_>>()

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::bail;
 use event_log::Field;
-use protocol::v1::master::call::Type;
+use protocol::v1::master::response::GetAgents;
 use serde::Deserialize;
 
 use crate::client::Leader;
@@ -35,13 +35,16 @@ pub(crate) fn is_named(id: &str, hostname: Option<&str>, name: &str) -> bool {
 }
 
 impl Hosts {
-    /// Reads the registered agents, and the `wanted` ones even if they are unreachable or gone.
-    pub(crate) async fn fetch(leader: &Leader, mut wanted: BTreeSet<&str>) -> anyhow::Result<Self> {
-        let listed = leader.operate(Type::GetAgents).await?.get_agents.unwrap_or_default();
+    fn of(listed: GetAgents) -> Self {
         let infos =
             listed.agents.into_iter().map(|agent| agent.agent_info).chain(listed.recovered_agents);
+        Self(infos.filter_map(|info| Some((info.id?.value, info.hostname))).collect())
+    }
+
+    /// Reads the `wanted` agents, even if they are unreachable or gone.
+    pub(crate) async fn fetch(leader: &Leader, mut wanted: BTreeSet<&str>) -> anyhow::Result<Self> {
         let mut hosts =
-            Self(infos.filter_map(|info| Some((info.id?.value, info.hostname))).collect());
+            Self::of(leader.agents_with_ids(&Vec::from_iter(wanted.iter().copied())).await?);
         if wanted.iter().any(|id| hosts.hostname(id).is_none()) {
             hosts.add_unreachable(leader).await;
         }
@@ -56,12 +59,13 @@ impl Hosts {
         self.0.get(id).map(String::as_str)
     }
 
-    /// Lists the ids of the agents with a name. Unreachable agents count only if no known one has it.
-    pub(crate) async fn find(&mut self, leader: &Leader, name: &str) -> Vec<&str> {
-        if self.named(name).is_empty() {
-            self.add_unreachable(leader).await;
+    /// Lists the ids of the agents with a name. Unreachable agents count only if no registered one has it.
+    pub(crate) async fn find(leader: &Leader, name: &str) -> anyhow::Result<Vec<String>> {
+        let mut hosts = Self::of(leader.agents_named(name).await?);
+        if hosts.named(name).is_empty() {
+            hosts.add_unreachable(leader).await;
         }
-        self.named(name)
+        Ok(hosts.named(name).into_iter().map(str::to_owned).collect())
     }
 
     fn named(&self, name: &str) -> Vec<&str> {
@@ -103,10 +107,9 @@ impl Leader {
         if name.rsplit_once('-').is_some_and(|(_, end)| is_short_id(end)) {
             return Ok(name.to_owned());
         }
-        let mut hosts = Hosts::fetch(self, BTreeSet::new()).await?;
-        let ids = hosts.find(self, name).await;
-        match ids[..] {
-            [id] => Ok(id.to_owned()),
+        let ids = Hosts::find(self, name).await?;
+        match &ids[..] {
+            [id] => Ok(id.clone()),
             [_, _, ..] if !is_short_id(name) => {
                 bail!("several agents have this hostname: use one of {}", ids.join(", "))
             }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::bail;
 use event_log::Unknown;
 use protocol::v1::Task;
-use protocol::v1::master::call::Type;
+use protocol::v1::master::response::GetTasks;
 use scheduler_core::model::JobTask;
 use task_usage::names::{short_name, workload_of};
 
@@ -19,17 +19,34 @@ const LISTED_MAX: usize = 10;
 pub(crate) async fn find(
     leader: &Leader,
     name: &str,
-    mut framework: Option<String>,
+    framework: Option<String>,
 ) -> anyhow::Result<(Task, bool)> {
-    let mut tasks = leader.tasks_starting_with(&[name]).await?;
     let is_meant = |task: &Task| {
         task.task_id.value == name
             && framework.as_ref().is_none_or(|id| *id == task.framework_id.value)
     };
-    // Any other name than a complete id is compared with all tasks.
-    if !tasks.tasks.iter().chain(&tasks.completed_tasks).any(is_meant) {
-        tasks = leader.operate(Type::GetTasks).await?.get_tasks.unwrap_or_default();
+    let mut tasks = GetTasks::default();
+    if workload_of(name).is_some() {
+        tasks = leader.tasks_starting_with(&[name]).await?;
     }
+    if !tasks.tasks.iter().chain(&tasks.completed_tasks).any(is_meant) {
+        tasks = leader.tasks_with(&[("task", name)]).await?;
+    }
+    match Box::pin(find_among(leader, name, framework.clone(), tasks)).await {
+        // The error suggests the similar ones of all ids.
+        Err(error) if error.is::<Unknown>() => {
+            Box::pin(find_among(leader, name, framework, leader.tasks_with(&[]).await?)).await
+        }
+        found => found,
+    }
+}
+
+async fn find_among(
+    leader: &Leader,
+    name: &str,
+    mut framework: Option<String>,
+    tasks: GetTasks,
+) -> anyhow::Result<(Task, bool)> {
     let mut all = tasks.tasks.iter().chain(&tasks.completed_tasks);
     if let Some(name) = &mut framework
         && !all.any(|task| task.framework_id.value == *name)

@@ -7,7 +7,7 @@ use routes::types::{Job, Service, ServiceSummary};
 use task_logs::api::Query;
 
 use super::unlisted;
-use crate::client::{Leader, ServiceError};
+use crate::client::{Leader, ServiceError, Watch};
 
 /// An absolute service id.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,6 +79,11 @@ pub(crate) async fn brief_job(leader: &Leader, name: &str) -> anyhow::Result<Job
         Some(found) => Ok(found),
         None => job(leader, name).await,
     }
+}
+
+/// Watches a job, without the attempts of arrays.
+pub(crate) fn watch_job(leader: &Leader, name: &str) -> Watch<Job> {
+    leader.watch(routes::JOB.at(name).query("brief", &true))
 }
 
 async fn read_job(leader: &Leader, name: &str, is_brief: bool) -> anyhow::Result<Option<Job>> {

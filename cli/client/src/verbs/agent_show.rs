@@ -6,7 +6,6 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::Args;
-use protocol::v1::master::call::Type;
 use protocol::v1::{Attribute, Resource, Task};
 use serde::Serialize;
 
@@ -64,7 +63,7 @@ impl AgentShow {
     async fn report(&self) -> anyhow::Result<Report> {
         let leader = self.masters.leader();
         let agent_id = leader.agent_id(&self.agent).await?;
-        let agents = leader.operate(Type::GetAgents).await?.get_agents.unwrap_or_default();
+        let agents = leader.agents_with_ids(&[&agent_id]).await?;
         let found = agent_list::with_states(agents)
             .find(|(_, it)| it.agent_info.id.as_ref().is_some_and(|id| id.value == agent_id));
         let Some((state, agent)) = found else {

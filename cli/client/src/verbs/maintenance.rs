@@ -267,7 +267,7 @@ async fn resolve(leader: &Leader, names: &[String]) -> anyhow::Result<Vec<Machin
 async fn of_agent(leader: &Leader, id: &str) -> anyhow::Result<MachineId> {
     let deadline = Instant::now() + REREGISTRATION_TIMEOUT;
     loop {
-        let agents = leader.operate(Type::GetAgents).await?.get_agents.unwrap_or_default();
+        let agents = leader.agents_with_ids(&[id]).await?;
         if let Some(machine) = agents.agents.iter().find_map(|agent| machine_of(agent, id)) {
             return Ok(machine);
         }

@@ -60,10 +60,13 @@ impl Ps {
     }
 
     async fn lines(&self) -> anyhow::Result<Vec<Line>> {
-        let tasks = self.filter.rows(self.name.as_deref()).await?;
+        let leader = self.filter.listing.leader();
         // A principal may be allowed to list tasks, but not conditions.
-        let conditions =
-            conditions::current(&self.filter.listing.leader()).await.unwrap_or_default();
+        let conditions = async { Ok(conditions::current(&leader).await.unwrap_or_default()) };
+        let (tasks, conditions) = tokio::try_join!(
+            Box::pin(self.filter.rows(self.name.as_deref())),
+            Box::pin(conditions)
+        )?;
         let mut by_object = BTreeMap::new();
         // No running task is on an unreachable agent, which may be a former one of its host.
         for condition in

@@ -174,7 +174,7 @@ async fn print_without_leader(masters: Leader) -> anyhow::Result<()> {
 }
 
 async fn report(masters: Leader) -> anyhow::Result<Report> {
-    let (leader, StateSummary { cluster }) = masters.get_json("/state-summary").await?;
+    let (leader, StateSummary { cluster }) = masters.get_json("/state-summary?brief=true").await?;
     // Followers serve their own metrics instead of redirecting.
     let only = std::slice::from_ref(&leader);
     let direct = Leader::among(only);

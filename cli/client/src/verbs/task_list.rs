@@ -4,12 +4,11 @@ use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use clap::Args;
-use protocol::v1::master::call::Type;
 use task_usage::names::selects;
 
 use super::task_row::{Names, TaskRow, WideTaskRow};
 use super::{Listing, block_on};
-use crate::resolve::host;
+use crate::resolve::host::{self, Hosts};
 use crate::table;
 
 const EXAMPLES: &str = "\
@@ -72,11 +71,21 @@ impl TaskList {
 impl TaskFilter {
     pub(super) async fn rows(&self, workload: Option<&str>) -> anyhow::Result<Vec<TaskRow>> {
         let leader = self.listing.leader();
-        let tasks = leader.operate(Type::GetTasks).await?.get_tasks.unwrap_or_default();
+        let selection = [
+            ("workload", workload),
+            ("agent", self.agent.as_deref()),
+            ("completed", (!self.all).then_some("false")),
+        ];
+        let selection: Vec<_> =
+            selection.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
+        let (tasks, frameworks) = tokio::try_join!(
+            Box::pin(leader.tasks_with(&selection)),
+            Box::pin(leader.brief_frameworks())
+        )?;
         let completed = tasks.completed_tasks.into_iter().filter(|_| self.all);
         let mut tasks: Vec<_> =
             tasks.tasks.into_iter().chain(tasks.unreachable_tasks).chain(completed).collect();
-        let mut names = Names::fetch(&leader, &tasks).await?;
+        let names = Names::with(&leader, frameworks, &tasks).await?;
         if let Some(name) = &self.agent {
             tasks.retain(|task| {
                 host::is_named(
@@ -85,7 +94,7 @@ impl TaskFilter {
                     name,
                 )
             });
-            let is_known = !tasks.is_empty() || !names.hosts.find(&leader, name).await.is_empty();
+            let is_known = !tasks.is_empty() || !Hosts::find(&leader, name).await?.is_empty();
             ensure!(is_known, "no such agent: {name}");
         }
         if let Some(name) = workload {

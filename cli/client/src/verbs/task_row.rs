@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use protocol::v1::master::call::Type;
+use protocol::v1::master::response::GetFrameworks;
 use protocol::v1::{FrameworkInfo, Task};
 use serde::Serialize;
 use task_usage::names::{short_name, workload_of};
@@ -22,7 +22,15 @@ pub(super) struct Names {
 
 impl Names {
     pub(super) async fn fetch(leader: &Leader, tasks: &[Task]) -> anyhow::Result<Self> {
-        let all = leader.operate(Type::GetFrameworks).await?.get_frameworks.unwrap_or_default();
+        Self::with(leader, leader.brief_frameworks().await?, tasks).await
+    }
+
+    /// Like [`Self::fetch`], with frameworks that were already read.
+    pub(super) async fn with(
+        leader: &Leader,
+        all: GetFrameworks,
+        tasks: &[Task],
+    ) -> anyhow::Result<Self> {
         let infos =
             all.frameworks.into_iter().chain(all.completed_frameworks).map(|it| it.framework_info);
         Ok(Self {

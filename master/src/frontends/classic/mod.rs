@@ -136,10 +136,14 @@ async fn cluster_view(
         content_type,
         has_opening: matches!(endpoint, Endpoint::State) && callback.is_none(),
     };
+    // Without the agents and the frameworks, the summary has only the names of the master and the cluster.
+    let is_brief = matches!(endpoint, Endpoint::StateSummary)
+        && parameter(&query, "brief").is_some_and(|it| it == "true");
     document::respond(
         master,
         parts,
         view,
+        move |state| if is_brief { State::default() } else { state.clone() },
         move |Source { master, state, permissions, renderer, send_opening }| {
             let json = match endpoint {
                 Endpoint::StateSummary => {

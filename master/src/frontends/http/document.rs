@@ -12,6 +12,7 @@ use http::request::Parts;
 use http::{Method, Response};
 use hyper::body::{Frame, SizeHint};
 use protocol_server::http::gzip;
+use statemachine::State;
 use tokio::time::{Sleep, sleep};
 
 use super::body::{ApiError, Body, boxed};
@@ -35,11 +36,12 @@ pub(crate) struct View {
 }
 
 /// Responds with a view of the latest state. If rendering is slow, the view's opening is sent first, and the response has
-/// no `Content-Length`.
+/// no `Content-Length`. `narrow` drops what the view does not need of the state.
 pub(crate) async fn respond(
     master: &Arc<Master>,
     request: &Parts,
     View { subject, content_type, has_opening }: View,
+    narrow: impl FnOnce(&State) -> State + Send + 'static,
     build: impl FnOnce(Source<'_>) -> Document + Send + 'static,
 ) -> Result<Response<Body>, ApiError> {
     let variant = Variant {
@@ -48,7 +50,8 @@ pub(crate) async fn respond(
         has_opening: has_opening && request.method != Method::HEAD,
     };
     let paced = PacedRequest::start(&master.documents);
-    let job = documents::render(master, caller::permissions(master, request), &variant, build);
+    let job =
+        documents::render(master, caller::permissions(master, request), &variant, narrow, build);
     let (rendered, rest) = tokio::select! {
         biased;
         whole = job.whole.clone() => (whole, None),

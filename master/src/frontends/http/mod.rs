@@ -9,6 +9,7 @@ pub(crate) mod change;
 mod compress;
 pub(crate) mod document;
 pub(crate) mod leader;
+pub(crate) mod long_poll;
 mod members;
 pub(crate) mod misspelled;
 pub(crate) mod outcome;

@@ -8,20 +8,21 @@ use http::{Response, StatusCode};
 use protocol::media::ContentType;
 use protocol::v1::master::Call;
 use protocol::v1::master::call::Type;
+use statemachine::State;
 
 use super::scheduler::{accepted, read_call};
 use super::{resume, stream};
 use crate::auth::Permissions;
 use crate::frontends::http::body::{ApiError, Body, buffered, status};
 use crate::frontends::http::change::{self, tagged};
-use crate::frontends::http::route::parameter;
+use crate::frontends::http::route::{parameter, parameters};
 use crate::frontends::http::{caller, document, leader, misspelled, outcome, read};
 use crate::service::master::Master;
 use crate::service::operator::{
     self, Subscription, agents, log_file, maintenance, quota, resources, weights,
 };
 use crate::views::encoded::ResponseEncoder;
-use crate::views::response::TaskFilter;
+use crate::views::selection::{AgentFilter, TaskFilter};
 
 /// Handles one call.
 pub(crate) async fn handle(
@@ -104,21 +105,39 @@ async fn cluster_view(
     r#type: Type,
     encoding: ContentType,
 ) -> Result<Response<Body>, ApiError> {
-    let query = parts.uri.query().filter(|_| r#type == Type::GetTasks).unwrap_or_default();
-    let filter = TaskFilter {
+    let query = parts.uri.query().unwrap_or_default();
+    let tasks = TaskFilter {
         id_prefix: parameter(query, "task_id_prefix").unwrap_or_default(),
         agent_id: parameter(query, "agent_id"),
+        agent: parameter(query, "agent"),
+        task: parameter(query, "task"),
+        workload: parameter(query, "workload"),
     };
-    let filter = Some(filter).filter(|filter| *filter != TaskFilter::default());
-    let selection = filter.as_ref().map_or_default(|filter| format!(" with {filter:?}"));
-    let subject = format!("{} as {}{selection}", r#type.as_str_name(), encoding.as_str());
+    let is = |name, value| parameter(query, name).is_some_and(|given| given == value);
+    let (has_completed, is_brief) = (!is("completed", "false"), is("brief", "true"));
+    // The agents that the response needs, or `None` for all.
+    let agents = match r#type {
+        Type::GetAgents => Some(AgentFilter {
+            ids: parameters(query, "agent_id").collect(),
+            name: tasks.agent.clone(),
+        })
+        .filter(|agents| *agents != AgentFilter::default()),
+        Type::GetTasks if tasks.agent.is_none() => Some(AgentFilter::default()),
+        Type::GetFrameworks if is_brief => Some(AgentFilter::default()),
+        _ => None,
+    };
+    let is_narrowed = agents.is_some();
+    let narrow =
+        move |state: &State| agents.map_or_else(|| state.clone(), |agents| agents.narrow(state));
+    let subject = format!("{} as {} with '{query}'", r#type.as_str_name(), encoding.as_str());
     let view = document::View { subject, content_type: encoding.as_str(), has_opening: false };
-    document::respond(master, parts, view, move |source| {
+    document::respond(master, parts, view, narrow, move |source| {
         let encoder = ResponseEncoder { state: source.state, renderer: source.renderer, encoding };
         match r#type {
-            Type::GetTasks => filter
-                .map_or_else(|| encoder.get_tasks(), |filter| encoder.get_selected_tasks(&filter)),
+            Type::GetTasks => encoder.get_tasks(&tasks, has_completed),
+            Type::GetAgents if is_narrowed => encoder.get_selected_agents(),
             Type::GetAgents => encoder.get_agents(),
+            Type::GetFrameworks if is_brief => encoder.get_brief_frameworks(),
             Type::GetFrameworks => encoder.get_frameworks(),
             Type::GetExecutors => encoder.get_executors(),
             _ => encoder.get_state(),

@@ -16,8 +16,11 @@ pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::query(routes::JOBS, |context, request, _| {
             let prefix = request.parameters("prefix").last().unwrap_or_default();
-            let selected = context.jobs().filter(|it| it.name.starts_with(prefix));
-            Ok(Jobs { jobs: selected.map(|it| summary(it)).collect() })
+            let selected: Vec<_> =
+                context.jobs().filter(|it| it.name.starts_with(prefix)).collect();
+            let detailed = if request.flag("details", false)? { &selected[..] } else { &[] };
+            let details = detailed.iter().map(|job| detail(context, job, false)).collect();
+            Ok(Jobs { jobs: selected.iter().map(|job| summary(job)).collect(), details })
         }),
         Route::query(routes::JOB, |context, request, name| {
             Ok(detail(context, context.job(name)?, request.flag("brief", false)?))

@@ -32,12 +32,13 @@ fn path(id: &str) -> Result<Path, Error> {
     id.parse().map_err(|error: PathError| Error::invalid("/id", error.to_string()))
 }
 
-#[expect(clippy::unnecessary_wraps, reason = "the signature of a handler")]
 fn list(context: Context<'_>, request: &Request, _: &str) -> Result<Services, Error> {
     let prefix = request.parameters("prefix").last().unwrap_or_default();
     let selected = context.state.services.values().filter(|it| it.id.as_str().starts_with(prefix));
-    let visible = selected.filter(|it| context.may_view_service(it));
-    Ok(Services { services: summaries(context, visible) })
+    let visible: Vec<_> = selected.filter(|it| context.may_view_service(it)).collect();
+    let detailed = if request.flag("details", false)? { &visible[..] } else { &[] };
+    let details = detailed.iter().map(|service| detail(context, service)).collect();
+    Ok(Services { services: summaries(context, visible.into_iter()), details })
 }
 
 /// Also shows a service that is being removed.

@@ -72,6 +72,8 @@ fn a_brief_run_has_its_counts_and_only_its_latest_failure() {
     let listed = ["j", "k"]
         .map(|prefix| client.get(&format!("/jobs?prefix={prefix}"))["jobs"].items().len());
     assert_eq!(listed, [1, 0]);
+    assert_eq!(client.get("/jobs?details=true")["details"], json!([client.get("/jobs/j")]));
+    assert!(client.get("/jobs")["details"].is_null());
 }
 
 #[test]

@@ -9,6 +9,8 @@ use crate::node::{Diagnostic, Place};
 /// Where a project is deployed, and which part of it.
 #[derive(Clone, Debug, Default)]
 pub struct Target {
+    /// The translation fails early once this is dropped, because the client that waited for it has left.
+    pub client: Option<std::sync::Weak<()>>,
     /// The namespace that contains the project's group.
     pub namespace: Option<String>,
     /// All enabled services if empty.

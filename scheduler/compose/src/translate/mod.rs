@@ -101,6 +101,9 @@ impl Project {
         let is_meant =
             |name: &&str| !target.skips_dependencies || roots.iter().any(|it| it == name);
         for name in context.in_order(&roots).into_iter().filter(is_meant) {
+            if target.client.as_ref().is_some_and(|client| client.strong_count() == 0) {
+                return Err(vec![Diagnostic::general("the client has disconnected")]);
+            }
             let node = context.services[name];
             if let Some(other) = ids.insert(context.names.service(name), name) {
                 context

@@ -227,7 +227,11 @@ fn a_text_is_rejected_before_it_is_expanded() {
         assert!(errors[0].message.contains("more than 1000 items"), "{errors:?}");
     }
     let full = services(1000, "image: a");
-    Project::from_text(&full, Some("a".into()), "").expect("it loads");
+    let project = Project::from_text(&full, Some("a".into()), "").expect("it loads");
+    let abandoned = Target { client: Some(std::sync::Weak::new()), ..Target::default() };
+    assert!(
+        project.translate(&abandoned).expect_err("it stops")[0].message.contains("disconnected")
+    );
     let merged = Project::from_text(
         &format!("{full}---\nservices: {{b: {{image: a}}}}"),
         Some("a".into()),

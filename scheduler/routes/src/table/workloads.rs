@@ -16,7 +16,7 @@ routes! {
     "/api/workloads/";
 
     /// List the services
-    SERVICES = GET "services" [prefix], () => Services, Member, LARGE, Safe;
+    SERVICES = GET "services" [prefix, details], () => Services, Member, LARGE, Safe;
     /// Show a service with its instances and versions
     SERVICE = GET "services/{id}", () => Service, Member, LARGE, Safe;
     /// Create or replace services
@@ -149,7 +149,7 @@ routes! {
     STOP_RUN = POST "runs/{run}/stop", () => (), Member, LARGE, Replayed;
 
     /// List the jobs
-    JOBS = GET "jobs" [prefix], () => Jobs, Member, LARGE, Safe;
+    JOBS = GET "jobs" [prefix, details], () => Jobs, Member, LARGE, Safe;
     /// Show a job with its runs
     JOB = GET "jobs/{name}" [brief], () => Job, Member, LARGE, Safe;
     /// Create or replace jobs

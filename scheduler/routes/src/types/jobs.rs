@@ -54,6 +54,9 @@ pub struct SubmitRun {
 body! {
     pub struct Jobs {
         pub jobs: Vec<JobSummary>,
+        /// With the parameter `details`: everything about each of them.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        pub details: Vec<Job>,
     }
 
     pub struct JobSummary {

@@ -103,6 +103,9 @@ pub struct AdoptFramework {
 body! {
     pub struct Services {
         pub services: Vec<ServiceSummary>,
+        /// With the parameter `details`: everything about each of them.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        pub details: Vec<Service>,
     }
 
     /// A service with its progress.

@@ -9,7 +9,9 @@ use protocol::v1::agent::call::{AttachContainerOutput, Type};
 use protocol::v1::{ContainerId, Task, TaskState};
 use routes::types::{Job, Run, StartRun};
 
-use crate::client::{AgentTarget, ContainerError, ContainerOutput, Containers, Leader};
+use crate::client::{
+    AgentTarget, ContainerError, ContainerOutput, Containers, Leader, ServiceError, Watch,
+};
 use crate::exit;
 use crate::resolve;
 use crate::say::say;
@@ -18,7 +20,6 @@ use crate::verbs::logs::sandbox_of;
 use crate::verbs::task_console::{Console, Ends, SessionEnd};
 use crate::verbs::task_exec::container_id;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long the exit status may take after the end of the output.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -74,14 +75,13 @@ async fn watch(
 
 /// Waits until the first attempt has ended, and returns its exit code. It fails if the command has none.
 async fn status(leader: &Leader, name: &str) -> anyhow::Result<u8> {
-    let began = Instant::now();
+    let (began, mut watch) = (Instant::now(), watch_job(leader, name));
     while began.elapsed() < STATUS_TIMEOUT {
-        if let Some(run) = find(leader, name).await?.summary.runs.first()
+        if let Some(run) = next(&mut watch).await?.summary.runs.first()
             && let Some(code) = exit_code(run)?
         {
             return Ok(code);
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
     }
     bail!("its agent has not reported the exit status")
 }
@@ -109,15 +109,22 @@ fn exit_code(run: &Run) -> anyhow::Result<Option<u8>> {
     Ok(Some(code))
 }
 
-async fn find(leader: &Leader, name: &str) -> anyhow::Result<Job> {
-    job::find_if_any(leader, name).await?.context("its job was removed")
+fn watch_job(leader: &Leader, name: &str) -> Watch<Job> {
+    leader.watch(routes::JOB.at(name))
+}
+
+async fn next(watch: &mut Watch<Job>) -> anyhow::Result<Job> {
+    match watch.next().await {
+        Err(error) if ServiceError::is_not_found(&error) => bail!("its job was removed"),
+        job => job,
+    }
 }
 
 /// Waits until the job's task runs or has ended. Returns `None` if it never had a sandbox.
 async fn started(leader: &Leader, name: &str) -> anyhow::Result<Option<Task>> {
-    let mut shown = BTreeSet::new();
+    let (mut shown, mut watch) = (BTreeSet::new(), watch_job(leader, name));
     loop {
-        let job = find(leader, name).await?;
+        let job = next(&mut watch).await?;
         if let Some(run) = job.summary.runs.first() {
             // An attempt that replaces a lost one must not be connected.
             let has_ended = exit_code(run)?.is_some();
@@ -133,6 +140,5 @@ async fn started(leader: &Leader, name: &str) -> anyhow::Result<Option<Task>> {
         if let Some(reason) = job.reason.filter(|it| shown.insert(it.clone())) {
             say(&reason);
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

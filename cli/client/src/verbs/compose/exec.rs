@@ -12,6 +12,7 @@ use serde::Serialize;
 use task_tools::Tool;
 use task_tools::processes::Listed;
 
+use super::checkout;
 use super::inspect::details;
 use super::project::ProjectFlags;
 use crate::client::{AgentTarget, Leader};
@@ -38,14 +39,19 @@ pub(super) struct Index {
 }
 
 impl Index {
-    /// Returns the selected containers, of which there is at least one. Those that serve come first.
+    /// Returns the selected containers, of which there is at least one. Those that serve come first. It checks the checkout.
     pub(super) async fn select(
         self,
         leader: &Leader,
         flags: &ProjectFlags,
         service: &str,
     ) -> anyhow::Result<Vec<Replica>> {
-        let mut all = running(leader, flags, &[service.to_owned()]).await?;
+        let wanted = [service.to_owned()];
+        // The error about another project of the same name takes precedence.
+        let found = async { Ok(running(leader, flags, &wanted).await) };
+        let ((), found) =
+            tokio::try_join!(Box::pin(checkout::check_files(leader, flags)), Box::pin(found))?;
+        let mut all = found?;
         all.retain(|it| self.index.is_none_or(|index| index.get() == it.number));
         all.sort_by_key(|it| {
             (it.state != InstanceState::Serving, it.state == InstanceState::Disconnected)
@@ -63,7 +69,8 @@ async fn running(
     flags: &ProjectFlags,
     wanted: &[String],
 ) -> anyhow::Result<Vec<Replica>> {
-    let deployed = flags.deployed(leader).await?.select(wanted)?;
+    let leader = &leader.caching();
+    let deployed = flags.selected(leader, wanted).await?;
     let (services, _) = details(leader, &deployed).await?;
     let mut ids = Vec::new();
     for service in &services {

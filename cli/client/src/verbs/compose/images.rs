@@ -456,6 +456,8 @@ impl<'a> Store<'a> {
 
     /// Builds an image, pushes it unless the cluster has it, and returns its name with its id.
     async fn build(&mut self, build: &compose::Build) -> anyhow::Result<String> {
+        // The cluster can change during a build.
+        self.leader.stop_caching();
         let (name, image) = (self.name_of(build)?, &build.image);
         let failed = |error: &dyn std::fmt::Display| build.place.report(error.to_string());
         let builder = self.prepare(build).map_err(|it| failed(&it))?;

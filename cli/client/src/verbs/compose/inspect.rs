@@ -21,7 +21,7 @@ use crate::verbs::logs::{Layout, LineFlags, Listed, POLL_INTERVAL, Reader};
 use crate::verbs::{definitions, job};
 
 /// Each of them needs a connection.
-const CONCURRENT_READS_MAX: usize = 32;
+pub(super) const CONCURRENT_READS_MAX: usize = 32;
 
 /// List the project's services and jobs
 #[derive(Debug, Args)]
@@ -123,7 +123,11 @@ impl Ps {
         leader: &Leader,
         flags: &ProjectFlags,
     ) -> anyhow::Result<ExitCode> {
-        let deployed = flags.deployed(leader).await?.select(&self.services)?;
+        let leader = &leader.caching();
+        // The volumes fill the cache for the warnings.
+        let volumes = async { Ok(leader.call(routes::VOLUMES).await.ok()) };
+        let (deployed, _) =
+            tokio::try_join!(Box::pin(flags.selected(leader, &self.services)), Box::pin(volumes))?;
         let (services, jobs) = details(leader, &deployed).await?;
         if self.quiet {
             let tasks = services.iter().flat_map(|it| &it.instances).flat_map(|it| &it.tasks);

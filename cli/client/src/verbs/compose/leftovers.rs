@@ -5,6 +5,7 @@ use routes::types::{Volume, VolumeState, Volumes};
 use scheduler_core::template::VolumeKind;
 use task_launch::stored;
 
+use super::project::list_services;
 use crate::client::{Leader, ServiceError};
 use crate::plain::plain;
 use crate::say::say;
@@ -13,10 +14,17 @@ use crate::say::say;
 /// the local version of a file.
 pub(super) async fn warn_of_skipped_edits(
     leader: &Leader,
+    group: &str,
     services: &[&Workload],
 ) -> anyhow::Result<bool> {
+    let with_files: Vec<_> =
+        services.iter().filter(|it| !it.seeds.is_empty() || !it.uploads.is_empty()).collect();
+    // This fills the cache with all of them.
+    if with_files.len() > 1 {
+        list_services(leader, &format!("{group}/")).await?;
+    }
     let mut is_stale = false;
-    for it in services.iter().filter(|it| !it.seeds.is_empty() || !it.uploads.is_empty()) {
+    for it in with_files {
         let service = match leader.call(routes::SERVICE.at(&it.id)).await {
             Err(error) if ServiceError::is_not_found(&error) => continue,
             found => found?,

@@ -105,11 +105,10 @@ impl Verb {
             | Self::Kill(_)
             | Self::Restart(_)
             | Self::Restore(_)
-            | Self::Exec(_)
-            | Self::Cp(_)
             | Self::Pull(_)
             | Self::Build(_) => Box::pin(checkout::check_files(leader, flags)).await,
-            // `up`, `down`, `rm` and `rollback` send the checkout with their change, and the others change nothing.
+            // `up`, `down`, `rm` and `rollback` send the checkout with their change, `exec` and `cp` check it beside their
+            // first read, and the others change nothing.
             _ => Ok(()),
         }
     }

@@ -111,6 +111,47 @@ impl ProjectFlags {
         let (names, declared) = self.names()?;
         Deployed::read(leader, names, declared).await
     }
+
+    /// Like [`Self::deployed`], for only the `wanted` services and jobs, unless none is named.
+    pub(super) async fn selected(
+        &self,
+        leader: &Leader,
+        wanted: &[String],
+    ) -> anyhow::Result<Deployed> {
+        let ((names, declared), only) =
+            (self.names()?, wanted.first().filter(|_| wanted.len() == 1));
+        Deployed::read_part(leader, names, declared, only.map(String::as_str)).await?.select(wanted)
+    }
+}
+
+/// Returns the start of the names of a group's jobs.
+pub(super) fn job_prefix(group: &str) -> String {
+    format!("{}.", group.trim_start_matches('/').replace('/', "."))
+}
+
+/// Lists at least the services whose id starts with `prefix`. A caching client gets their details in the same response.
+pub(super) async fn list_services(
+    leader: &Leader,
+    prefix: &str,
+) -> anyhow::Result<Vec<ServiceSummary>> {
+    let Services { services, details } = leader
+        .call(routes::SERVICES.query("prefix", &prefix).query("details", &leader.is_caching()))
+        .await?;
+    for service in &details {
+        leader.preload(&routes::SERVICE.at(&service.summary.id), service);
+    }
+    Ok(services)
+}
+
+/// Like [`list_services`], for jobs.
+pub(super) async fn list_jobs(leader: &Leader, prefix: &str) -> anyhow::Result<Vec<JobSummary>> {
+    let Jobs { jobs, details } = leader
+        .call(routes::JOBS.query("prefix", &prefix).query("details", &leader.is_caching()))
+        .await?;
+    for job in &details {
+        leader.preload(&routes::JOB.at(&job.summary.name).query("brief", &false), job);
+    }
+    Ok(jobs)
 }
 
 impl Deployed {
@@ -119,11 +160,22 @@ impl Deployed {
         names: Names,
         declared: Option<BTreeSet<String>>,
     ) -> anyhow::Result<Self> {
+        Self::read_part(leader, names, declared, None).await
+    }
+
+    /// Reads at least the service or job `only`, or else all.
+    async fn read_part(
+        leader: &Leader,
+        names: Names,
+        declared: Option<BTreeSet<String>>,
+        only: Option<&str>,
+    ) -> anyhow::Result<Self> {
         let group = names.group();
-        let job_prefix = group.trim_start_matches('/').replace('/', ".");
-        let (Services { mut services }, Jobs { mut jobs }) = tokio::try_join!(
-            Box::pin(leader.call(routes::SERVICES.query("prefix", &group))),
-            Box::pin(leader.call(routes::JOBS.query("prefix", &job_prefix))),
+        let of_services = only.map_or_else(|| format!("{group}/"), |name| names.service(name));
+        let of_jobs = only.map_or_else(|| job_prefix(&group), |name| names.job(name));
+        let (mut services, mut jobs) = tokio::try_join!(
+            Box::pin(list_services(leader, &of_services)),
+            Box::pin(list_jobs(leader, &of_jobs))
         )?;
         services.retain(|it| names.of_service(&it.id).is_some());
         jobs.retain(|it| names.of_job(&it.name).is_some());

@@ -11,7 +11,7 @@ pub(super) const IMAGES: &str = "pulled_images";
 
 /// Returns the start of the names of a project's jobs of one kind.
 pub(super) fn job_prefix(group: &str, kind: &str) -> String {
-    format!("{}.{kind}.", group.trim_start_matches('/').replace('/', "."))
+    format!("{}{kind}.", super::project::job_prefix(group))
 }
 
 /// The records of one project.

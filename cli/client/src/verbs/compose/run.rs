@@ -130,7 +130,8 @@ impl Run {
             ..Target::default()
         };
         let policy = Policy { flags: self.images, is_dry_run: false };
-        let mut stacks = vec![Stack::prepare(leader, &project, target.clone(), policy).await?];
+        let mut stacks =
+            vec![Stack::prepare(&leader.caching(), &project, target.clone(), policy).await?];
         let additions = self.additions();
         // A further mount must not change how the dependencies mount the same source.
         if !additions.is_empty() {
@@ -139,7 +140,9 @@ impl Run {
                 say(&format!("warning: {warning}"));
             }
             let target = Target { skips_dependencies: true, ..target };
-            stacks.push(Stack::prepare(leader, &extended, target, policy.repeated()).await?);
+            stacks.push(
+                Stack::prepare(&leader.caching(), &extended, target, policy.repeated()).await?,
+            );
         }
         let is_atomic = leader.call(routes::VOLUMES).await?.has_level_8;
         for stack in &mut stacks {

@@ -15,6 +15,7 @@ use routes::types::{
 };
 use serde_json::json;
 
+use super::checkout;
 use super::images::{self, Policy};
 use super::logins::Pending;
 use super::project::warn;
@@ -48,16 +49,35 @@ pub(super) struct Stack {
 
 impl Stack {
     /// Translates a project, reads what it mounts, and provides its images. It prints all diagnostics.
+    /// It first checks the checkout, because a build would already replace the image of another project with the same name.
+    /// `leader` should be [caching](Leader::caching).
     pub(super) async fn prepare(
         leader: &Leader,
         project: &Project,
         mut target: Target,
         policy: Policy,
     ) -> anyhow::Result<Self> {
-        leader.check_supported().await?;
         let names = compose::Names::new(target.namespace.as_deref(), &project.name);
-        target.existing = Box::pin(read_existing(leader, names.clone())).await?;
-        let is_lenient = Box::pin(is_lenient(leader, project, &names.group())).await?;
+        let reads = async {
+            // These fill the cache for `images::resolve`, which reports their errors.
+            let (existing, is_lenient, ..) = tokio::join!(
+                Box::pin(read_existing(leader, names.clone())),
+                Box::pin(async { is_lenient(leader, project, &names.group()).await }),
+                Box::pin(leader.call(routes::IMAGES)),
+                Box::pin(leader.call(routes::SECRETS)),
+            );
+            Ok((existing, is_lenient))
+        };
+        // Masters that are too old also fail the other reads, but less clearly.
+        let checks = async {
+            tokio::try_join!(
+                Box::pin(leader.check_supported()),
+                Box::pin(checkout::check(leader, &names, project))
+            )
+        };
+        let (_, (existing, is_lenient)) = tokio::try_join!(checks, reads)?;
+        target.existing = existing?;
+        let is_lenient = is_lenient?;
         target.is_lenient = is_lenient;
         let application = match project.translate(&target) {
             Ok(application) => application,

@@ -5,6 +5,7 @@
 use routes::types::{HostPaths, ProjectRecords};
 use scheduler_core::template::{Container, Variable};
 
+use super::project;
 use super::records::{IMAGES, job_prefix};
 use super::stack::delete_job_if_any;
 use crate::client::Leader;
@@ -29,7 +30,7 @@ impl<'a> RecordJobs<'a> {
     ) -> anyhow::Result<Self> {
         let [of_images, of_homes] = [IMAGES, HOMES].map(|kind| job_prefix(group, kind));
         let (mut jobs, mut pulls) = (Vec::new(), Vec::new());
-        for listed in leader.call(routes::JOBS).await?.jobs {
+        for listed in project::list_jobs(leader, &project::job_prefix(group)).await? {
             if listed.name.starts_with(&of_images) || listed.name.starts_with(&of_homes) {
                 jobs.extend(job::find_if_any(leader, &listed.name).await?);
             }

@@ -6,11 +6,12 @@ use std::time::Duration;
 use anyhow::bail;
 use clap::Args;
 use compose::{Bundle, Names, Target, Workload};
+use futures::{StreamExt, stream};
 use platform_state::projects::SOURCE_BYTES_MAX;
 use routes::types::{DefineRelease, ReleasePlan, ServiceState};
 
 use super::images::{BuildFlags, Policy};
-use super::inspect::Logs;
+use super::inspect::{CONCURRENT_READS_MAX, Logs};
 use super::leftovers::{warn_of_skipped_edits, warn_of_unused_data};
 use super::project::{Deployed, ProjectFlags};
 use super::recreate::RecreateFlags;
@@ -143,21 +144,21 @@ impl Up {
         };
         let policy = Policy { flags: self.images, is_dry_run: self.dry_run };
         let names = Names::new(flags.namespace.as_deref(), &project.name);
-        // A build would already replace the other project's image.
-        checkout::check(leader, &names, &project).await?;
-        let stack = Stack::prepare(leader, &project, target, policy).await?;
+        let reads = leader.caching();
+        let stack = Stack::prepare(&reads, &project, target, policy).await?;
         // The masters have responded, so their restart must not make the command fail, least of all after its release.
-        let leader = &leader.clone().with_retry_timeout(operation::OUTAGE_TIMEOUT);
+        let [leader, reads] = &[leader.clone(), reads]
+            .map(|client| client.with_retry_timeout(operation::OUTAGE_TIMEOUT));
         super::deletions::warn_of_unused(&deletions, &stack.workloads);
         let mut stack = self.recreate.apply(stack, &self.services);
         stack.parameters.push(("checkout", checkout::describe(&project)));
         let source = project.release_source(stack.is_lenient);
-        let deployed = Deployed::read(leader, names, Some(project.service_names)).await?;
+        let deployed = Deployed::read(reads, names, Some(project.service_names)).await?;
         let (remove, remove_jobs) = self.obsolete(&stack, &deployed);
         // The files can select nothing, for example through their profiles.
         let is_release = stack.workloads.len() + remove.len() + remove_jobs.len() > 0;
         let request = DefineRelease { remove, remove_jobs, ..DefineRelease::default() };
-        let is_atomic = is_release && leader.call(routes::VOLUMES).await?.has_level_8;
+        let is_atomic = is_release && reads.call(routes::VOLUMES).await?.has_level_8;
         let mut submission =
             Submission { leader, stack: &stack, deployed: &deployed, request, is_atomic };
         let plan = if is_release {
@@ -242,12 +243,17 @@ impl Up {
         services: &[&Workload],
     ) -> anyhow::Result<ExitCode> {
         let ids: Vec<&str> = services.iter().map(|it| it.id.as_str()).collect();
-        let is_stale = warn_of_skipped_edits(leader, services).await?;
-        warn_of_unused_data(leader, &deployed.names.group(), &ids).await?;
-        for it in services.iter().filter(|it| !it.template().routes.is_empty()) {
-            announce(leader, &it.id).await;
-        }
-        Box::pin(warn_of_exposure(leader, &deployed.names.group())).await;
+        let (reads, group) = (&leader.caching(), deployed.names.group());
+        let routed = services.iter().filter(|it| !it.template().routes.is_empty());
+        let announcements = stream::iter(routed)
+            .for_each_concurrent(CONCURRENT_READS_MAX, |it| announce(reads, &it.id));
+        let (is_stale, unused, (), ()) = tokio::join!(
+            Box::pin(warn_of_skipped_edits(reads, &group, services)),
+            Box::pin(warn_of_unused_data(reads, &group, &ids)),
+            Box::pin(announcements),
+            Box::pin(warn_of_exposure(reads, &group)),
+        );
+        let is_stale = unused.and(is_stale)?;
         if is_stale && !self.allow_skipped_edits {
             bail!(
                 "the services run, but without some local edits; --allow-skipped-edits accepts that"

@@ -1,22 +1,19 @@
 //! Waits for services whose change is not part of this command's deployment.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{bail, ensure};
 use compose::Workload;
-use routes::types::{ServiceState, ServiceSummary, Services};
+use routes::types::{ServiceState, Services};
 
 use super::project::Deployed;
-use crate::client::{Leader, common_prefix};
+use crate::client::{Leader, Watch, common_prefix};
 use crate::say::say;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
-
-/// Lists at least the services whose id starts with `prefix`.
-async fn starting_with(leader: &Leader, prefix: &str) -> anyhow::Result<Vec<ServiceSummary>> {
-    let listing = routes::SERVICES.query("prefix", &prefix);
-    let Services { services } = leader.call(listing).await?;
-    Ok(services)
+/// Watches at least the services with these ids.
+fn watch(leader: &Leader, ids: &[&str]) -> Watch<Services> {
+    leader.watch(routes::SERVICES.query("prefix", &common_prefix(ids)))
 }
 
 pub(super) async fn wait_until_healthy(
@@ -26,8 +23,10 @@ pub(super) async fn wait_until_healthy(
 ) -> anyhow::Result<()> {
     let started = Instant::now();
     let ids: Vec<_> = wanted.iter().map(|it| it.id.as_str()).collect();
+    let mut listing = watch(leader, &ids);
     loop {
-        let services = starting_with(leader, common_prefix(&ids)).await?;
+        let services =
+            listing.next_within(timeout.saturating_sub(started.elapsed())).await?.services;
         let mut own = services.iter().filter(|service| wanted.iter().any(|it| it.id == service.id));
         let Some(service) = own.find(|it| it.serving + it.completed < it.desired) else {
             return Ok(());
@@ -35,7 +34,6 @@ pub(super) async fn wait_until_healthy(
         if started.elapsed() >= timeout {
             bail!("{} is {}; see `mesolith service show {0}`", service.id, service.state);
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -46,20 +44,26 @@ pub(super) async fn await_removal(
     timeout: Duration,
 ) -> anyhow::Result<()> {
     let started = Instant::now();
-    for id in ids {
-        let mut shown = None;
-        let is_leaving = |it: &ServiceSummary| it.id == *id && it.state == ServiceState::Removing;
-        while let Some(service) = starting_with(leader, id).await?.into_iter().find(is_leaving) {
-            let reason = service.reason.map_or_default(|reason| format!(": {reason}"));
-            if shown.replace(reason.clone()).is_none_or(|earlier| earlier != reason) {
-                say(&format!("waiting for the removal of {id}{reason}"));
-            }
-            ensure!(
-                started.elapsed() < timeout,
-                "{id} is still being removed; see `mesolith service show {id}`"
-            );
-            tokio::time::sleep(POLL_INTERVAL).await;
+    let (mut listing, mut shown, mut leaving) = (watch(leader, ids), None, ids.to_vec());
+    while !leaving.is_empty() {
+        let services =
+            listing.next_within(timeout.saturating_sub(started.elapsed())).await?.services;
+        let removing: BTreeMap<_, _> = services
+            .into_iter()
+            .filter(|it| it.state == ServiceState::Removing)
+            .map(|it| (it.id, it.reason))
+            .collect();
+        leaving.retain(|id| removing.contains_key(*id));
+        let Some(&id) = leaving.first() else { break };
+        let reason = removing[id].as_ref().map_or_default(|reason| format!(": {reason}"));
+        let line = format!("waiting for the removal of {id}{reason}");
+        if shown.replace(line.clone()).as_ref() != Some(&line) {
+            say(&line);
         }
+        ensure!(
+            started.elapsed() < timeout,
+            "{id} is still being removed; see `mesolith service show {id}`"
+        );
     }
     Ok(())
 }

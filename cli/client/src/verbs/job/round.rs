@@ -7,9 +7,10 @@ use anyhow::bail;
 use routes::types::{Job, Run, RunCause, RunState};
 
 use super::target::read_progress;
-use crate::client::Leader;
-use crate::resolve::workload::brief_job_if_any;
+use crate::client::{Leader, ServiceError};
+use crate::resolve::workload::{brief_job_if_any, watch_job};
 
+/// The pause between the polls that confirm that a round has stopped.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Jobs are read one by one, so a round that moves on in between can seem to have stopped.
 const IDLE_POLLS_MAX: u32 = 4;
@@ -39,12 +40,17 @@ pub(super) async fn reach(leader: &Leader, job: &Job) -> anyhow::Result<u64> {
     let mut idle_polls = 0;
     while idle_polls < IDLE_POLLS_MAX {
         let mut jobs = pipeline(leader, name).await?;
-        let is_active = jobs.values().any(|job| match run_in(job, &round) {
+        let active = jobs.values().find(|job| match run_in(job, &round) {
             Some(run) => run.ended_at.is_none() && job.summary.name != *name,
             None => job.summary.runs.iter().any(|run| run.ended_at.is_none()),
         });
+        if let Some(active) = active {
+            wait_for_change(leader, active).await?;
+            idle_polls = 0;
+            continue;
+        }
         let own = jobs.remove(name);
-        for (parent, job) in jobs.iter().filter(|_| !is_active) {
+        for (parent, job) in &jobs {
             let stops = |run: &&Run| match run.state {
                 RunState::Succeeded => false,
                 RunState::Failed => !job.spec.soft_error,
@@ -54,7 +60,7 @@ pub(super) async fn reach(leader: &Leader, job: &Job) -> anyhow::Result<u64> {
                 bail!("the round ended before {name}: run {number} of {parent} {state}");
             }
         }
-        idle_polls = if is_active { 0 } else { idle_polls + 1 };
+        idle_polls += 1;
         if let Some(run) = own.as_ref().and_then(|job| run_in(job, &round))
             && idle_polls > 1
         {
@@ -66,6 +72,23 @@ pub(super) async fn reach(leader: &Leader, job: &Job) -> anyhow::Result<u64> {
         "the latest round does not reach {name}: a job is suspended, is newer than the round, or waits for \
          another parent; see `mesolith job show {name}`"
     )
+}
+
+/// Waits until a run of a job has started or ended, or the job is deleted.
+async fn wait_for_change(leader: &Leader, known: &Job) -> anyhow::Result<()> {
+    let active = |job: &Job| {
+        Vec::from_iter(
+            job.summary.runs.iter().filter(|run| run.ended_at.is_none()).map(|run| run.number),
+        )
+    };
+    let mut watch = watch_job(leader, &known.summary.name);
+    loop {
+        match watch.next().await {
+            Ok(job) if active(&job) == active(known) => {}
+            Err(error) if !ServiceError::is_not_found(&error) => return Err(error),
+            _ => return Ok(()),
+        }
+    }
 }
 
 /// Reads a job and its visible ancestors.

@@ -8,13 +8,14 @@ use clap::Args;
 use routes::types::{Run, RunDetail, RunState};
 
 use super::logs::print_attempts;
-use super::target::{read_progress, runs_after, tasks};
+use super::target::{run_id, runs_after, tasks};
 use crate::client::Leader;
 use crate::exit;
-use crate::resolve::workload::brief_job;
+use crate::resolve::workload::{brief_job, watch_job};
 use crate::say::say;
 use crate::verbs::logs::TaskOutput;
 
+/// How often the output of a running task is read.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Waiting for a run outlasts an outage of the masters of this length.
 pub(super) const OUTAGE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -71,9 +72,8 @@ impl Wait {
 async fn wait_for_all(leader: &Leader, name: &str, latest: u64) -> anyhow::Result<ExitCode> {
     let leader = &leader.clone().with_retry_timeout(OUTAGE_TIMEOUT);
     let is_active = |it: &Run| it.number <= latest && it.ended_at.is_none();
-    while brief_job(leader, name).await?.summary.runs.iter().any(is_active) {
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
+    let mut job = watch_job(leader, name);
+    while job.next().await?.summary.runs.iter().any(is_active) {}
     let mut runs = runs_after(leader, name, 0).await?;
     runs.retain(|it| it.number <= latest);
     let repeated: std::collections::BTreeSet<u64> =
@@ -96,11 +96,13 @@ pub(super) async fn follow(
 ) -> anyhow::Result<ExitCode> {
     let leader = &leader.clone().with_retry_timeout(OUTAGE_TIMEOUT);
     let (mut logs, mut shown) = (TaskOutput::new(None, true), String::new());
+    let (mut watch, mut limit) =
+        (leader.watch(routes::RUN.at(&run_id(name, number)).query("brief", &true)), Duration::MAX);
     loop {
-        let detail = read_progress(leader, name, number)
-            .await
-            .with_context(|| format!("cannot read run {number}"))?;
-        if prints && detail.run.size == 1 {
+        let detail =
+            watch.next_within(limit).await.with_context(|| format!("cannot read run {number}"))?;
+        if prints && detail.run.size == 1 && !tasks(&detail.run).is_empty() {
+            limit = POLL_INTERVAL;
             let _ = print_attempts(&mut logs, leader, &detail, tasks(&detail.run).iter()).await?;
         }
         let line = progress(&detail);
@@ -112,7 +114,6 @@ pub(super) async fn follow(
             let own = task_code(&detail.run).filter(|_| prints);
             return Ok(logs.finish(own.map_or_else(|| result(&detail.run), ExitCode::from)));
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -12,9 +12,6 @@ use crate::client::Leader;
 use crate::say::say;
 use crate::verbs::service::WaitFlags;
 
-/// An operation is polled at a fiftieth of the time that it has been followed, within these limits.
-const POLL_INTERVAL_MIN: Duration = Duration::from_millis(40);
-const POLL_INTERVAL_MAX: Duration = Duration::from_millis(250);
 /// How long the masters may be unreachable while an operation is followed.
 pub(crate) const OUTAGE_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -51,12 +48,14 @@ pub(crate) async fn follow_release(
 
 async fn run(leader: &Leader, subject: Subject<'_>, wait: WaitFlags) -> anyhow::Result<ExitCode> {
     let (leader, name) = (&leader.clone().with_retry_timeout(OUTAGE_TIMEOUT), subject.name());
-    let (began, mut unblocked_at) = (Instant::now(), Instant::now());
+    let (mut watch, mut blocked_since) = (subject.watch(leader), None::<Instant>);
     let (mut shown, mut first_requested_at) = (BTreeSet::new(), None);
     let (mut followed, mut is_explained) = (None, false);
     loop {
+        let remaining = blocked_since
+            .map_or(Duration::MAX, |since| wait.timeout().saturating_sub(since.elapsed()));
         let Progress { requested_at, lines, deployment, blocked, end } =
-            subject.read(leader, is_explained).await?;
+            watch.next_within(remaining, is_explained).await?;
         // A restore of the masters, and a project that is created again, use an id again.
         ensure!(
             *first_requested_at.get_or_insert_with(|| requested_at.clone()) == requested_at,
@@ -74,20 +73,20 @@ async fn run(leader: &Leader, subject: Subject<'_>, wait: WaitFlags) -> anyhow::
                 return Ok(code);
             }
             (followed, is_explained) = (Some(id), code != ExitCode::SUCCESS);
+            // A new watch does not wait for a change.
+            watch = subject.watch(leader);
             continue;
         } else if let Some(verdict) = end {
             return verdict.map(|()| ExitCode::SUCCESS).map_err(|cause| anyhow!(cause));
         }
         if let (Some(text), Subject::Operation(id, _)) = (blocked, subject) {
             ensure!(
-                unblocked_at.elapsed() <= wait.timeout(),
+                blocked_since.get_or_insert_with(Instant::now).elapsed() <= wait.timeout(),
                 "{name} makes no progress, and keeps waiting: {text}; `mesolith operation cancel {id}` ends it"
             );
         } else {
-            unblocked_at = Instant::now();
+            blocked_since = None;
         }
-        let pause = (began.elapsed() / 50).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX);
-        tokio::time::sleep(pause).await;
     }
 }
 

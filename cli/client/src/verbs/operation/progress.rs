@@ -1,9 +1,12 @@
 //! Reads and words how far an operation has come.
 
-use anyhow::Context;
-use routes::types::{self, OperationState, PlannedEffect, Release, ReleaseState};
+use std::time::Duration;
 
-use crate::client::Leader;
+use anyhow::Context;
+use routes::Endpoint;
+use routes::types::{self, OperationState, PlannedEffect, Release, ReleaseState, Releases};
+
+use crate::client::{Leader, Watch};
 
 /// An operation that can be followed.
 #[derive(Clone, Copy)]
@@ -14,7 +17,13 @@ pub(super) enum Subject<'a> {
     Release(&'a str, u64),
 }
 
-/// What a follower knows after one poll.
+/// A [`Subject`] that is being followed.
+pub(super) enum SubjectWatch<'a> {
+    Operation(&'a str, Option<&'a str>, Watch<types::Operation>),
+    Release(u64, Watch<Releases>),
+}
+
+/// What a follower knows after one response.
 pub(super) struct Progress {
     pub(super) requested_at: String,
     /// They describe it now, apart from a failure.
@@ -27,7 +36,7 @@ pub(super) struct Progress {
     pub(super) end: Option<Result<(), String>>,
 }
 
-impl Subject<'_> {
+impl<'a> Subject<'a> {
     pub(super) fn name(self) -> String {
         match self {
             Self::Operation(id, _) => format!("operation {id}"),
@@ -35,24 +44,37 @@ impl Subject<'_> {
         }
     }
 
-    /// Polls it. `is_explained` says that the failure of its deployment was already printed.
-    pub(super) async fn read(
-        self,
-        leader: &Leader,
+    pub(super) fn watch(self, leader: &Leader) -> SubjectWatch<'a> {
+        match self {
+            Self::Operation(id, until) => {
+                SubjectWatch::Operation(id, until, leader.watch(routes::OPERATION.at(id)))
+            }
+            Self::Release(group, number) => {
+                SubjectWatch::Release(number, leader.watch(release(group, number)))
+            }
+        }
+    }
+}
+
+impl SubjectWatch<'_> {
+    /// Waits for a change, for at most `limit`. `is_explained` says that the failure of its deployment was already printed.
+    pub(super) async fn next_within(
+        &mut self,
+        limit: Duration,
         is_explained: bool,
     ) -> anyhow::Result<Progress> {
         match self {
-            Self::Operation(id, until) => {
-                let operation = leader.call(routes::OPERATION.at(id)).await.with_context(|| {
+            Self::Operation(id, until, watch) => {
+                let operation = watch.next_within(limit).await.with_context(|| {
                     format!("cannot follow operation {id}; see `mesolith operation list --all`")
                 })?;
-                Ok(of_operation(operation, until))
+                Ok(of_operation(operation, *until))
             }
-            Self::Release(group, number) => {
-                let release = read_release(leader, group, number).await.with_context(|| {
+            Self::Release(number, watch) => {
+                let mut listed = watch.next_within(limit).await.with_context(|| {
                     format!("release {number} continues; see `mesolith compose releases`")
                 })?;
-                let mut release = release.with_context(|| {
+                let mut release = listed.releases.pop().with_context(|| {
                     format!(
                         "release {number} is no longer on record; its project may have been removed"
                     )
@@ -64,12 +86,16 @@ impl Subject<'_> {
     }
 }
 
+fn release(group: &str, number: u64) -> Endpoint<(), Releases> {
+    routes::RELEASES.at(group).query("number", &number)
+}
+
 pub(crate) async fn read_release(
     leader: &Leader,
     group: &str,
     number: u64,
 ) -> anyhow::Result<Option<Release>> {
-    Ok(leader.call(routes::RELEASES.at(group).query("number", &number)).await?.releases.pop())
+    Ok(leader.call(release(group, number)).await?.releases.pop())
 }
 
 pub(super) fn describe(effect: &PlannedEffect) -> String {

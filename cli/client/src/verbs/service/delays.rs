@@ -1,6 +1,6 @@
 //! Explains the waits of a deployment that its counts do not: an image pull, and a network that no host can join.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use routes::types::ServiceSummary;
@@ -19,19 +19,28 @@ pub(super) struct Delays {
 }
 
 impl Delays {
+    /// Returns the time until the next examination.
+    pub(super) fn remaining(&self) -> Duration {
+        let earliest = self.starting.values().chain([&self.waiting_since]).flatten().min();
+        earliest.map_or(Duration::MAX, |since| DELAY.saturating_sub(since.elapsed()))
+    }
+
     /// Prints notes on slow starts. Returns the cause if waiting is useless.
     pub(super) async fn explain(
         &mut self,
         leader: &Leader,
         pending: &[ServiceSummary],
     ) -> Option<String> {
+        let starting: BTreeSet<_> = pending
+            .iter()
+            .filter(|it| it.staged > 0 && it.image.is_some())
+            .map(|it| &it.id)
+            .collect();
+        self.starting.retain(|id, since| since.is_none() || starting.contains(id));
         for ServiceSummary { id, staged, image, .. } in pending {
+            let Some(image) = image.as_ref().filter(|_| *staged > 0) else { continue };
             let since = self.starting.entry(id.clone()).or_insert(Some(Instant::now()));
-            if *staged == 0 {
-                *since = since.map(|_| Instant::now());
-            } else if let (Some(image), Some(_)) =
-                (image, since.take_if(|it| it.elapsed() >= DELAY))
-            {
+            if since.take_if(|it| it.elapsed() >= DELAY).is_some() {
                 say(&format!(
                     "{id}: still starting; a host that lacks the image {image} pulls it first"
                 ));

@@ -19,9 +19,6 @@ use crate::plain::plain;
 use crate::say::say;
 use crate::verbs::logs::{FailedTask, TaskOutput};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The interval grows to this while a deployment lasts.
-const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// How long the masters may be unreachable while a deployment is followed.
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(120);
 /// The number of lines that are printed of each stream of a failed task.
@@ -102,11 +99,13 @@ impl WaitFlags {
 
     async fn follow(self, leader: &Leader, id: &str) -> anyhow::Result<End> {
         let (mut shown, mut printed) = (BTreeMap::<_, BTreeSet<_>>::new(), BTreeMap::new());
-        let (mut progress_at, mut best, mut explained) = (Instant::now(), (0, 0), BTreeSet::new());
-        let (mut delays, started) = (Delays::default(), Instant::now());
+        let (mut stuck_since, mut best, mut explained) = (None::<Instant>, (0, 0), BTreeSet::new());
+        let (mut delays, mut watch) = (Delays::default(), leader.watch(routes::DEPLOYMENT.at(id)));
         loop {
+            let remaining = stuck_since
+                .map_or(Duration::MAX, |since| self.timeout.saturating_sub(since.elapsed()));
             let DeploymentProgress { deployment, pending, warnings } =
-                match leader.call(routes::DEPLOYMENT.at(id)).await {
+                match watch.next_within(remaining.min(delays.remaining())).await {
                     Err(error) if ServiceError::is_not_found(&error) => return Ok(End::Hidden),
                     progress => progress?,
                 };
@@ -159,15 +158,14 @@ impl WaitFlags {
                 is_held || it.waiting + it.unhealthy > 0 || failure(it, &deployment).is_some()
             };
             let is_blocked = !pending.is_empty() && pending.iter().all(awaits_turn);
-            if reached > best || !(pending.iter().any(is_stuck) || is_blocked) {
-                (progress_at, best) = (Instant::now(), best.max(reached));
-            } else if progress_at.elapsed() >= self.timeout {
+            let is_waiting = pending.iter().any(is_stuck) || is_blocked;
+            if reached > best || !is_waiting {
+                (stuck_since, best) = (is_waiting.then(Instant::now), best.max(reached));
+            } else if stuck_since.get_or_insert_with(Instant::now).elapsed() >= self.timeout {
                 let waiting = pending.first().filter(|_| is_blocked);
                 say(&describe_timeout(id, waiting, self.is_for_project));
                 return Ok(End::TimedOut);
             }
-            let pause = POLL_INTERVAL * (1 + pending.len().min(1000) as u32 / 50);
-            tokio::time::sleep(pause.max((started.elapsed() / 20).min(POLL_INTERVAL_MAX))).await;
         }
     }
 }

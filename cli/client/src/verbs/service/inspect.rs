@@ -191,7 +191,7 @@ fn network_of(service: &Service) -> String {
 
 /// Prints the services as any reachable master has them, as the web UI does while there is no leader.
 pub(crate) async fn print_last_known(masters: &Leader) -> io::Result<()> {
-    let Ok(Services { services }) = masters.query("workloads/services", &[]).await else {
+    let Ok(Services { services, .. }) = masters.query("workloads/services", &[]).await else {
         return Ok(());
     };
     say("the masters have no leader; tasks keep running, and this is the last known state");
