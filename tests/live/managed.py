@@ -20,6 +20,7 @@ import shutil
 import signal
 import ssl
 import subprocess
+import threading
 import urllib.parse
 import uuid
 from collections.abc import Iterator
@@ -127,9 +128,16 @@ class Host:
                     return pid
         return None
 
+    def crash(self, name: str) -> None:
+        """Kills the "master" or the "agent" with SIGKILL, and returns at once. It stays down for five seconds."""
+        supervisor = self.process
+        kill(self.daemon(name))
+        # By the first signal, the supervisor has scheduled the restart. So its own delay does not add to this one.
+        for seconds, number in ((0.2, signal.SIGSTOP), (5, signal.SIGCONT)):
+            threading.Timer(seconds, supervisor.send_signal, [number]).start()
+
     def kill_master(self) -> None:
-        """Kills the master with SIGKILL. It is restarted after five seconds."""
-        kill(self.daemon("master"))
+        self.crash("master")
 
     def stop(self, number: int = signal.SIGTERM) -> None:
         """Stops the daemons, or kills them with SIGKILL. Tasks keep running."""

@@ -116,7 +116,7 @@ class Reader:
                 return 0, self.set_up(host, lambda: host.start(*flags))
             case ["sudo", "systemctl", "kill", "--signal=KILL", "mesolith-master"]:
                 assert self.hosts.leader() is host, f"{host.name} is not the leader"
-                host.kill_master()
+                os.kill(host.daemon("master"), signal.SIGKILL)
                 return 0, ""
         if "host3" in self.names:
             command = command.replace("host3", self.names["host3"].name)

@@ -92,7 +92,7 @@ def check_killed_agent(site: Site, gate: Gate) -> None:
         gate.hold(lambda: is_paused(site))
         # Its health check would have failed twice by now.
         time.sleep(12)
-        kill(host.daemon("agent"))
+        host.crash("agent")
         wait("the thaw", lambda: not is_paused(site), 4)
     finish(backup)
     wait("the agent", lambda: site.hosts.nodes()[host.name]["agent"])
@@ -203,9 +203,10 @@ def check_interrupted_move(site: Site, gate: Gate, ledger: Ledger, phase: str, v
         drain = start(site, "node", "drain", source.name, "--wait")
         gate.hold(lambda: active(site)["phase"] == ("copying" if phase == "copying" else "stopping"))
         [target] = [it for it in site.members if it.name == active(site)["host"]]
-        pid = {"source": source.daemon("agent"), "target": target.daemon("agent"), "leader": leader.daemon("master")}[victim]
+        host, daemon = {"source": (source, "agent"), "target": (target, "agent"), "leader": (leader, "master")}[victim]
+        pid = host.daemon(daemon)
         if phase != "installing":
-            kill(pid)
+            host.crash(daemon)
     if phase == "installing":
         # The target creates the empty volume once it is the owner, and then replaces it.
         [name] = [it.parent.name for it in source.work_dir.glob("agent/volumes/roles/*/*/bank.db")]

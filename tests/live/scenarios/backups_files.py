@@ -121,7 +121,7 @@ def check_logs(shop: Shop) -> None:
     follower.send_signal(signal.SIGSTOP)
     wait("further indexes", lambda: hosts.cli("job", "logs", "array").count("index ") >= 20)
     for host in hosts:
-        os.kill(host.daemon("agent"), signal.SIGKILL)
+        host.crash("agent")
     follower.send_signal(signal.SIGCONT)
     assert follower.wait(180) == 0
     printed = sorted(int(line.split()[1]) for line in output.read_text().splitlines() if line.startswith("index "))

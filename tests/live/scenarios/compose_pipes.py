@@ -231,7 +231,7 @@ def check_disconnections(project: Project) -> None:
     clients = [project.start(verb, "host1", "head", "-c", "3000000", "/dev/zero", bufsize=0) for verb in ("run", "exec")]
     clients += [project.start(verb, "host1", "yes", bufsize=0) for verb in ("run", "exec")]
     assert all(it.stdout.read(1) for it in clients)
-    os.kill(project.hosts.all[0].daemon("agent"), signal.SIGKILL)
+    project.hosts.all[0].crash("agent")
     for process in clients:
         output, errors = process.communicate(timeout=4 * TIMEOUT)
         assert process.returncode == INCOMPLETE or (process.returncode, len(output) + 1) == (0, 3000000), errors

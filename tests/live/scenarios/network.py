@@ -14,7 +14,6 @@ from pathlib import Path
 from typing import Any
 from unittest import SkipTest
 
-from cluster import kill
 from daemons import wait
 from docker_run.images import save_all
 from managed import GATEWAY, Host, Hosts
@@ -217,7 +216,7 @@ def check_availability(hosts: Hosts, outage_seconds: float) -> None:
     check("a drain")
     flush()
     check("a firewall flush")
-    kill(a.daemon("agent"))
+    a.crash("agent")
     hosts.leader().kill_master()
     check("an agent's and the leader's death")
     wait("a new leader", lambda: settled(hosts))

@@ -6,7 +6,6 @@ import random
 import shutil
 from unittest import SkipTest
 
-from cluster import kill
 from daemons import wait
 from docker_run.images import save_all
 from managed import Host, Hosts
@@ -100,7 +99,7 @@ def replace_instances(hosts: Hosts, clients: Clients) -> None:
 def kill_daemons(hosts: Hosts, clients: Clients) -> None:
     for host in hosts:
         agent, registrations = host.daemon("agent"), host.log().count("registered with the leader")
-        kill(agent)
+        host.crash("agent")
         wait("a new agent", lambda it=host, before=registrations: it.log().count("registered with the leader") > before)
         assert host.daemon("agent") != agent
     wait_joined(hosts)

@@ -127,7 +127,7 @@ def rows(database: Database, client: Host) -> set[int]:
 
 def restart_agent(host: Host) -> None:
     pid = host.daemon("agent")
-    kill(pid)
+    host.crash("agent")
     wait("the next agent", lambda: host.daemon("agent") not in (None, pid))
 
 
