@@ -72,11 +72,14 @@ pub(super) fn fill_holes(copy: &Path, sparse: &[u8]) -> io::Result<()> {
     })
 }
 
+pub(super) fn has_capabilities(file: &File) -> bool {
+    fgetxattr(file, "security.capability", &mut [0_u8; 64][..]).is_ok()
+}
+
 fn allocate(file: &File) -> io::Result<()> {
     let before = file.metadata()?;
     // A change would remove the capabilities of a program.
-    let has_capabilities = fgetxattr(file, "security.capability", &mut [0_u8; 64][..]).is_ok();
-    if has_capabilities || seek(file, SeekFrom::Hole(0))? >= before.len() {
+    if has_capabilities(file) || seek(file, SeekFrom::Hole(0))? >= before.len() {
         return Ok(());
     }
     disk_space::allocate(file, before.len())?;

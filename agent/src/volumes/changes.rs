@@ -50,9 +50,24 @@ pub(super) fn each(
     })
 }
 
-/// Visits all regular files, each with whether a directory above it was renamed since a time. Unless it `is_strict`, it skips
-/// what it cannot read.
+/// Visits the [`entries`] that are regular files.
 pub(super) fn files(
+    root: &Path,
+    options: (i64, bool),
+    mut visit: impl FnMut(&Path, &Metadata, bool) -> io::Result<()>,
+) -> io::Result<()> {
+    entries(
+        root,
+        options,
+        |path, it, is_renamed| {
+            if it.is_file() { visit(path, it, is_renamed) } else { Ok(()) }
+        },
+    )
+}
+
+/// Visits the root and all entries below it, each after its directory and with whether a directory above it was renamed since a
+/// time. Unless it `is_strict`, it skips what it cannot read.
+pub(super) fn entries(
     root: &Path,
     (since, is_strict): (i64, bool),
     mut visit: impl FnMut(&Path, &Metadata, bool) -> io::Result<()>,
@@ -67,7 +82,9 @@ pub(super) fn files(
         }
         fs::read_dir(place)
     };
-    let mut pending = vec![(PathBuf::new(), identity(&root.metadata()?), false)];
+    let top = root.metadata()?;
+    visit(Path::new(""), &top, false)?;
+    let mut pending = vec![(PathBuf::new(), identity(&top), false)];
     while let Some((directory, expected, is_renamed)) = pending.pop() {
         let entries = match open(&directory, expected) {
             Err(_) if !is_strict => continue,
@@ -79,12 +96,11 @@ pub(super) fn files(
                 found => found?,
             };
             let path = directory.join(name);
+            visit(&path, &it, is_renamed)?;
             if it.is_dir() {
                 let has_moved = it.ctime() >= since
                     && (it.ctime(), it.ctime_nsec()) != (it.mtime(), it.mtime_nsec());
                 pending.push((path, identity(&it), is_renamed || has_moved));
-            } else if it.is_file() {
-                visit(&path, &it, is_renamed)?;
             }
         }
     }
@@ -93,6 +109,14 @@ pub(super) fn files(
 
 /// Returns the regular file at a path of a copy. No symbolic link is followed.
 pub(super) fn find(copy: &Path, relative: &Path) -> io::Result<Option<(PathBuf, Metadata)>> {
+    Ok(find_entry(copy, relative)?.filter(|(_, it)| it.is_file()))
+}
+
+/// Like [`find`], for an entry of any type.
+pub(super) fn find_entry(copy: &Path, relative: &Path) -> io::Result<Option<(PathBuf, Metadata)>> {
+    if relative.as_os_str().is_empty() {
+        return Ok(optional(copy.metadata())?.map(|it| (copy.to_owned(), it)));
+    }
     let (mut path, mut found) = (copy.to_owned(), None::<Metadata>);
     for component in relative.components() {
         if !matches!(component, Component::Normal(_)) || found.is_some_and(|it| !it.is_dir()) {
@@ -102,7 +126,7 @@ pub(super) fn find(copy: &Path, relative: &Path) -> io::Result<Option<(PathBuf, 
         let Some(metadata) = optional(path.symlink_metadata())? else { return Ok(None) };
         found = Some(metadata);
     }
-    Ok(found.filter(Metadata::is_file).map(|it| (path, it)))
+    Ok(found.map(|it| (path, it)))
 }
 
 /// Makes the next run of rsync update a file of a copy.

@@ -26,7 +26,7 @@ const NANOS_PER_SEC: i64 = 1_000_000_000;
 
 /// The hash of a file's path, or its stamp.
 pub(super) type Hash = (u64, u64);
-/// The stamps of the settled files, by their paths.
+/// The stamps of the settled entries, by their paths.
 pub(super) type Stamps = BTreeMap<Hash, Hash>;
 
 /// A regular file in a snapshot.
@@ -49,7 +49,7 @@ pub(super) struct Manifest {
     files: BTreeMap<Hash, Entry>,
 }
 
-/// A regular file of a volume.
+/// An entry of a volume.
 pub(super) struct Found<'a> {
     pub(super) path: &'a Path,
     pub(super) metadata: &'a Metadata,
@@ -60,9 +60,10 @@ pub(super) struct Found<'a> {
 }
 
 impl Found<'_> {
-    /// Returns its part of the disk space of its inode.
+    /// Returns its part of the disk space of a regular file.
     pub(super) fn allocated_bytes(&self) -> u64 {
-        self.metadata.blocks() * 512 / self.metadata.nlink().max(1)
+        let it = self.metadata;
+        if it.is_file() { it.blocks() * 512 / it.nlink().max(1) } else { 0 }
     }
 }
 
@@ -85,7 +86,7 @@ fn hash(parts: &[&[u8]]) -> Hash {
     (digest.as_bytes()[..8].iter().fold(0, number), digest.as_bytes()[8..16].iter().fold(0, number))
 }
 
-fn key(id: &str, path: &Path) -> Hash {
+pub(super) fn key(id: &str, path: &Path) -> Hash {
     hash(&[id.as_bytes(), path.as_os_str().as_bytes()])
 }
 
@@ -93,11 +94,11 @@ fn modified(it: &Metadata) -> Modified {
     (it.mtime(), it.mtime_nsec())
 }
 
-fn boot() -> io::Result<String> {
+pub(super) fn boot() -> io::Result<String> {
     fs::read_to_string("/proc/sys/kernel/random/boot_id")
 }
 
-/// Visits the regular files of a volume. The names of one inode have the same stamp, which depends on all of them.
+/// Visits the entries of a volume. The names of one inode have the same stamp, which depends on all of them.
 pub(super) fn scan(
     (id, root): (&str, &Path),
     Horizon { since, mapped, is_paused }: Horizon<'_>,
@@ -122,9 +123,9 @@ pub(super) fn scan(
         })
     };
     let mut linked = BTreeMap::<(u64, u64), (Metadata, Vec<(PathBuf, bool)>)>::new();
-    changes::files(root, (since, is_paused), |path, it, is_renamed| {
+    changes::entries(root, (since, is_paused), |path, it, is_renamed| {
         let name = (path.to_owned(), is_renamed);
-        if it.nlink() == 1 {
+        if it.is_dir() || it.nlink() == 1 {
             return visit_inode(it, &[name]);
         }
         linked.entry((it.dev(), it.ino())).or_insert_with(|| (it.clone(), Vec::new())).1.push(name);

@@ -14,6 +14,7 @@ pub(crate) mod overwritten;
 mod pause;
 mod rsync;
 mod shifts;
+mod skeleton;
 mod snapshot;
 pub(crate) mod source;
 mod staging;

@@ -2,7 +2,8 @@
 //! in it by a symbolic link.
 
 use std::fs;
-use std::io;
+use std::io::{self, BufWriter, Seek, Write};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -15,10 +16,9 @@ use tempfile::TempDir;
 const NAME: &str = "volume";
 /// The exit codes for files that have vanished or changed while they were read.
 const CHANGED: [i32; 2] = [23, 24];
-const FLAGS: [&str; 8] = [
+const FLAGS: [&str; 7] = [
     "-aHAX",
     "--numeric-ids",
-    "--delete",
     "--inplace",
     "--modify-window=-1",
     "--quiet",
@@ -113,13 +113,44 @@ pub(super) fn copy(
     pass: Pass,
     watch: Watch<'_>,
 ) -> io::Result<()> {
+    update(directory, (target, None), pass, watch)
+}
+
+/// Like [`copy`], but given `paths`, it updates only those, the directories above them and the root, and deletes nothing.
+pub(super) fn update(
+    directory: &Path,
+    (target, paths): (&Path, Option<&[&Path]>),
+    pass: Pass,
+    watch: Watch<'_>,
+) -> io::Result<()> {
     let password = uuid::Uuid::new_v4().to_string();
     let daemon = Daemon::new(directory, &password)?;
     let mut command = client("localhost", &password, target);
     command
         .env("RSYNC_CONNECT_PROG", r#"exec rsync --daemon --config "$CONFIGURATION""#)
         .arg("--whole-file");
+    match paths {
+        None => _ = command.arg("--delete"),
+        Some([]) => _ = command.arg("--exclude=/*"),
+        Some(paths) => {
+            command.args(["--from0", "--files-from=-"]).stdin(list(paths)?);
+            // Otherwise rsync compares each name that this host's own daemon sends with every listed path.
+            command.env("RSYNC_OLD_ARGS", "1");
+            // A running task could replace a listed file by a link, and then by a directory with another listed path.
+            command.args((!pass.is_final).then_some("--no-links"));
+        }
+    }
     finish(command.env("CONFIGURATION", daemon.0.path().join("configuration")), pass, watch)
+}
+
+fn list(paths: &[&Path]) -> io::Result<fs::File> {
+    let mut list = BufWriter::new(tempfile::tempfile()?);
+    for path in paths {
+        // The prefix makes rsync update the root, and keeps it from taking a name for a comment.
+        list.write_all(&[b"./", path.as_os_str().as_bytes(), b"\0"].concat())?;
+    }
+    list.rewind()?;
+    list.into_inner().map_err(io::IntoInnerError::into_error)
 }
 
 /// Like [`copy`], from the daemon behind a port of the loopback interface.
@@ -129,5 +160,5 @@ pub(super) fn pull(
     pass: Pass,
     watch: Watch<'_>,
 ) -> io::Result<()> {
-    finish(&mut client(&format!("127.0.0.1:{port}"), password, target), pass, watch)
+    finish(client(&format!("127.0.0.1:{port}"), password, target).arg("--delete"), pass, watch)
 }

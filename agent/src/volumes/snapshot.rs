@@ -89,6 +89,9 @@ pub(super) fn back_up(
         .inspect_err(|_| drop(work.check().and_then(|()| fs::remove_file(&manifest))))?;
     next.snapshot = Some(stored.id.clone());
     keep(host, &next, &manifest);
+    if let Err(error) = stage.keep_skeletons(&taken) {
+        tracing::warn!(%error, "cannot keep the placeholders for the next backup");
+    }
     let is_on_own_disk = volumes.iter().any(|(_, data)| repository.shares_disk_with(data));
     Ok(Snapshot { delay_ms, is_on_own_disk, ..stored })
 }
@@ -167,13 +170,13 @@ fn take(stage: &mut Stage<'_>, repository: &Repository, manifest: &Path) -> io::
 fn store_base(stage: &Stage<'_>, repository: &Repository, since: i64) -> io::Result<Manifest> {
     stage.work.say("storing the files that do not change");
     let mut before = Stamps::new();
-    stage.scan_live(since, |_, it| before.extend(it.stamp.map(|stamp| (it.key, stamp))))?;
+    stage.scan_live(since, |it| before.extend(it.stamp.map(|stamp| (it.key, stamp))))?;
     let links = stage.host.create(&format!("{SNAPSHOTS}/{}", uuid::Uuid::new_v4()))?;
     let stored = link(&links, &stage.volumes)
         .and_then(|()| repository.backup_base(&links, BASE_LIST, &mut || stage.work.check()));
     stage.host.discard(&links);
     let mut base = Manifest::of_base(stored?)?;
-    stage.scan_live(since, |_, it| {
+    stage.scan_live(since, |it| {
         if it.stamp.is_some() && before.get(&it.key) == it.stamp.as_ref() {
             base.insert(&it);
         }

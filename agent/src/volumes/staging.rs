@@ -1,8 +1,9 @@
 //! Copies one instant of volumes while their tasks run.
 //!
 //! A file that the previous snapshot has is not copied. A *placeholder* stands for it: a hole with its size and time, which rsync
-//! and restic both take for unchanged.
+//! and restic both take for unchanged. The placeholders are [kept](super::skeleton) for the next backup.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
@@ -16,13 +17,15 @@ use agent_model::volume::Volume;
 use agent_shim::runtime_directory::RuntimeDirectory;
 use agent_sys::file::optional;
 use backup::program::{Running, Watch};
+use nix::unistd::geteuid;
 
-use super::host::{Host, RECORDS, SPARSE_FILES, component};
+use super::host::{Host, RECORDS, SHIFTED_FILES, SPARSE_FILES, component};
 use super::manifest::{Found, Horizon, Manifest, Stamps, scan};
 use super::pause::{self, Pause, mapped_inodes};
 use super::rsync::Pass;
+use super::skeleton::{self, SKELETONS, Skeleton};
 use super::work::Work;
-use super::{allocation, changes, rsync, users};
+use super::{allocation, changes, rsync, shifts, users};
 
 /// How long a pause is tried while containers finish their launches or stop, and the delay between the attempts.
 const ATTEMPTS_TIMEOUT: Duration = Duration::from_secs(30);
@@ -41,8 +44,10 @@ pub(super) struct Stage<'a> {
     pub(super) target: PathBuf,
     pub(super) parent: Manifest,
     is_sparse: bool,
-    /// The inodes of the placeholders.
+    /// The inodes of the placeholders that this backup has created.
     placeholders: BTreeSet<u64>,
+    /// One for each volume.
+    skeletons: Vec<RefCell<Skeleton>>,
 }
 
 /// The disk space of the files that must be copied.
@@ -58,6 +63,7 @@ pub(super) struct Taken {
     pub(super) at: Instant,
     pub(super) stamps: Stamps,
     pub(super) allocated_bytes: u64,
+    is_cloned: bool,
 }
 
 impl Drop for Stage<'_> {
@@ -73,7 +79,17 @@ impl<'a> Stage<'a> {
         target: PathBuf,
         parent: Manifest,
     ) -> Self {
+        let take_skeleton = |(volume, _): &(Volume, PathBuf)| {
+            let taken = target.join(uuid::Uuid::new_v4().to_string());
+            if fs::rename(host.path(SKELETONS).join(&volume.id), &taken).is_err() {
+                return RefCell::default();
+            }
+            let skeleton = Skeleton::open(&taken, &target.join(&volume.id));
+            host.discard(&taken);
+            RefCell::new(skeleton)
+        };
         Self {
+            skeletons: volumes.iter().map(take_skeleton).collect(),
             host,
             work,
             volumes,
@@ -116,17 +132,14 @@ impl<'a> Stage<'a> {
         directories.try_fold(i64::MAX, |since, it| changes::begin(it).map(|own| own.min(since)))
     }
 
-    /// Visits the files while the tasks run, each with the directory of its volume's copy.
-    pub(super) fn scan_live(
-        &self,
-        since: i64,
-        mut visit: impl FnMut(&Path, Found<'_>),
-    ) -> io::Result<()> {
+    /// Visits the regular files while the tasks run.
+    pub(super) fn scan_live(&self, since: i64, mut visit: impl FnMut(Found<'_>)) -> io::Result<()> {
         let horizon = Horizon { since, mapped: &self.mapped_inodes(), is_paused: false };
         self.volumes.iter().try_for_each(|(volume, directory)| {
-            let copy = self.target.join(&volume.id);
-            scan((&volume.id, directory), horizon, |file| {
-                visit(&copy, file);
+            scan((&volume.id, directory), horizon, |entry| {
+                if entry.metadata.is_file() {
+                    visit(entry);
+                }
                 self.work.check()
             })
         })
@@ -154,16 +167,26 @@ impl<'a> Stage<'a> {
         Ok(is_beside && rustix::fs::ioctl_ficlone(clone, original).is_ok())
     }
 
-    /// Creates the placeholders. It must precede rsync, which copies symbolic links.
+    /// Creates the missing placeholders. It must precede rsync, which copies symbolic links.
     pub(super) fn create_placeholders(&mut self, since: i64) -> io::Result<Need> {
         let (mut need, mut inodes) = (Need::default(), Vec::new());
-        self.scan_live(since, |copy, file| {
-            // rsync copies a file whose placeholder is missing or lacks its time.
-            if !self.parent.has(&file) || create_placeholder(copy, &file, &mut inodes).is_err() {
-                need.bytes += file.allocated_bytes();
-                need.unsettled_bytes += file.stamp.map_or(file.allocated_bytes(), |_| 0);
-            }
-        })?;
+        let horizon = Horizon { since, mapped: &self.mapped_inodes(), is_paused: false };
+        for ((volume, from), skeleton) in self.volumes.iter().zip(&self.skeletons) {
+            let to = self.target.join(&volume.id);
+            let (places, known) = ((&*volume.id, &**from, &*to), (&self.parent, horizon));
+            skeleton.borrow_mut().scan(places, known, |file, is_current| {
+                let is_missing = file.metadata.is_file() && !is_current;
+                // rsync copies a file whose placeholder is missing or lacks its time.
+                if is_missing
+                    && (!self.parent.has(file)
+                        || create_placeholder(&to, file, &mut inodes).is_err())
+                {
+                    need.bytes += file.allocated_bytes();
+                    need.unsettled_bytes += file.stamp.map_or(file.allocated_bytes(), |_| 0);
+                }
+                self.work.check()
+            })?;
+        }
         self.placeholders.extend(inodes);
         Ok(need)
     }
@@ -174,14 +197,18 @@ impl<'a> Stage<'a> {
         self.work.say(format!("copying {}MB", bytes >> 20));
         let (began, pass) = (Instant::now(), Pass { is_sparse: self.is_sparse, ..Pass::FIRST });
         let mut watch = || watch().and_then(|()| self.host.check_space(0));
-        for (volume, directory) in &self.volumes {
-            rsync::copy(directory, &self.target.join(&volume.id), pass, &mut watch)?;
+        for ((volume, from), skeleton) in self.volumes.iter().zip(&self.skeletons) {
+            let (to, skeleton) = (self.target.join(&volume.id), skeleton.borrow());
+            match skeleton.outdated(true).as_deref() {
+                Some([]) => {}
+                paths => rsync::update(from, (&to, paths), pass, &mut watch)?,
+            }
         }
         let (elapsed, mut changed) = (began.elapsed(), 0);
         if elapsed <= EXPECTED_PAUSE_MAX || self.containers().is_empty() {
             return Ok(());
         }
-        self.scan_live(since, |_, it| changed += u64::from(it.is_changed) * it.allocated_bytes())?;
+        self.scan_live(since, |it| changed += u64::from(it.is_changed) * it.allocated_bytes())?;
         let expected = elapsed.mul_f64(changed.min(bytes) as f64 / bytes.max(1) as f64);
         if expected <= EXPECTED_PAUSE_MAX {
             return Ok(());
@@ -222,7 +249,12 @@ impl<'a> Stage<'a> {
         let containers = self.containers();
         let directories = || containers.iter().map(|(id, _)| self.host.runtime_dir.join(id));
         let pause = Pause::begin(directories())?;
-        let mut taken = Taken { at: Instant::now(), stamps: Stamps::new(), allocated_bytes: 0 };
+        let mut taken = Taken {
+            at: Instant::now(),
+            stamps: Stamps::new(),
+            allocated_bytes: 0,
+            is_cloned: has_reflinks,
+        };
         let horizon = Horizon { since, mapped: &mapped_inodes(directories()), is_paused: true };
         let mut watch = || {
             if self.containers() != containers {
@@ -230,18 +262,19 @@ impl<'a> Stage<'a> {
             }
             self.work.check().and_then(|()| pause.check()).and_then(|()| self.host.check_space(0))
         };
-        for (volume, from) in &self.volumes {
-            let to = self.target.join(&volume.id);
-            scan((&volume.id, from), horizon, |file| {
+        for ((volume, from), skeleton) in self.volumes.iter().zip(&self.skeletons) {
+            let (to, mut skeleton) = (self.target.join(&volume.id), skeleton.borrow_mut());
+            skeleton.scan((&volume.id, from, &to), (&self.parent, horizon), |file, _| {
                 taken.stamps.extend(file.stamp.map(|stamp| (file.key, stamp)));
                 taken.allocated_bytes += file.allocated_bytes();
-                if has_reflinks || self.parent.has(&file) { Ok(()) } else { self.renew(&to, &file) }
+                let is_copied = !has_reflinks && file.metadata.is_file() && !self.parent.has(file);
+                if is_copied { self.renew(&to, file) } else { Ok(()) }
             })?;
             if has_reflinks {
                 clone(from, &to, &mut watch)?;
             } else {
                 let pass = Pass { is_sparse: self.is_sparse, ..Pass::FINAL };
-                rsync::copy(from, &to, pass, &mut watch)?;
+                rsync::update(from, (&to, skeleton.outdated(false).as_deref()), pass, &mut watch)?;
             }
         }
         fs::create_dir_all(self.target.join(RECORDS))?;
@@ -258,6 +291,28 @@ impl<'a> Stage<'a> {
             "took a snapshot of volumes"
         );
         Ok(taken)
+    }
+
+    /// Keeps the copies, whose snapshot is stored, as skeletons. Only root can update a copy whatever its permissions.
+    pub(super) fn keep_skeletons(&self, taken: &Taken) -> io::Result<()> {
+        if taken.is_cloned
+            || taken.stamps.is_empty()
+            || !geteuid().is_root()
+            || !skeleton::fit(self.host)
+        {
+            return Ok(());
+        }
+        for ((Volume { id, .. }, _), skeleton) in self.volumes.iter().zip(&self.skeletons) {
+            let (copy, draft) =
+                (self.target.join(id), self.target.join(uuid::Uuid::new_v4().to_string()));
+            let shifted =
+                optional(fs::read(self.target.join(RECORDS).join(SHIFTED_FILES).join(id)))?;
+            shifts::undo(&copy, &shifted.unwrap_or_default())?;
+            fs::create_dir(&draft)?;
+            skeleton.borrow().store((id, &copy), &taken.stamps, &draft)?;
+            fs::rename(draft, self.host.create(SKELETONS)?.join(id))?;
+        }
+        Ok(())
     }
 
     /// Makes rsync copy a file that the parent lacks, unless the copy has its content.

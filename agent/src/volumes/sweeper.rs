@@ -1,4 +1,4 @@
-//! Lists and expires the kept copies on PATH and MOUNT disks, and checks each disk for a shortage that copies can relieve.
+//! Lists and expires the kept copies on PATH and MOUNT disks, prunes skeletons, and checks each disk for a shortage that copies can relieve.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -10,6 +10,7 @@ use agent_model::volume::DiskSource;
 
 use super::host::Host;
 use super::kept::lock;
+use super::skeleton;
 
 /// The disks that a thread is working on. An unresponsive one blocks only that thread.
 #[derive(Debug, Default)]
@@ -25,6 +26,9 @@ impl Sweeper {
             let (host, busy) = (host.clone(), self.0.clone());
             tokio::task::spawn_blocking(move || {
                 let parent = disk.volumes(&host.work_dir).join(REPLACED);
+                if parent == host.path(REPLACED) {
+                    skeleton::prune(&host);
+                }
                 // The root of a disk that was imported from Mesos belongs to its volume's user.
                 let is_own = || host.directories.is_own_disk(&disk);
                 if parent == host.path(REPLACED) || host.kept.scan(&parent, is_own) {

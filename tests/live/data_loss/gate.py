@@ -15,7 +15,7 @@ if [ -e {directory}/closed ] && echo "{name} $*" | grep -qf {directory}/closed; 
 fi
 exec {program} "$@"
 """
-RSYNC_CLIENT = "^rsync .*--delete"
+RSYNC_CLIENT = "^rsync .*rsync://"
 
 
 class Gate:

@@ -76,7 +76,8 @@ def describe(root: Path) -> dict[str, tuple]:
     def facts(path: Path) -> tuple:
         it = path.lstat()
         content = (it.st_nlink, it.st_mtime_ns // 10**9, hash(path.read_bytes())) if stat.S_ISREG(it.st_mode) else None
-        return it.st_mode, it.st_uid, it.st_gid, content, path.is_symlink() and path.readlink()
+        attributes = {} if path.is_symlink() else {name: os.getxattr(path, name) for name in os.listxattr(path)}
+        return it.st_mode, it.st_uid, it.st_gid, content, attributes, path.is_symlink() and path.readlink()
 
     return {str(it.relative_to(root)): facts(it) for it in [root, *root.rglob("*")]}
 

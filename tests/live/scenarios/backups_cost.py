@@ -1,8 +1,10 @@
 """A backup reads and stages only what has changed, pauses no service in vain, and delays no other team."""
 
+import json
 import os
 import re
 import shutil
+import signal
 import subprocess
 import time
 from collections.abc import Callable
@@ -19,7 +21,12 @@ RESOURCES = "--agent-flag=--resources=cpus:8;mem:8192;disk:1000000"
 MB = 1 << 20
 # Limits rsync to 100 kB a second while the file `slow` exists.
 RSYNC = """#!/bin/sh
-case "$*" in *--delete*) [ -e {directory}/slow ] && exec {program} --bwlimit=100 "$@";; esac
+case "$*" in *rsync://*) [ -e {directory}/slow ] && exec {program} --bwlimit=100 "$@";; esac
+exec {program} "$@"
+"""
+# Fails the backups of volumes while the file `broken` exists.
+RESTIC = """#!/bin/sh
+case "$*" in *" backup --"[fp]*) [ -e {directory}/broken ] && echo "broken for the test" >&2 && exit 1;; esac
 exec {program} "$@"
 """
 
@@ -29,8 +36,9 @@ def run(mesolith: str, random: Random) -> None:
     with Hosts(mesolith, 3) as hosts, small_disk(hosts.all[1], 300):
         (large, small, other), tools = hosts, hosts.directory / "tools"
         tools.mkdir()
-        (tools / "rsync").write_text(RSYNC.format(directory=tools, program=shutil.which("rsync")))
-        (tools / "rsync").chmod(0o755)
+        for name, wrapper in (("rsync", RSYNC), ("restic", RESTIC)):
+            (tools / name).write_text(wrapper.format(directory=tools, program=shutil.which(name)))
+            (tools / name).chmod(0o755)
         hosts.environment["PATH"] = f"{tools}:{hosts.environment['PATH']}"
         save_all(hosts.registry)
         token = large.init(RESOURCES)[0]
@@ -89,7 +97,14 @@ def check_changes(projects: Projects, host: Host, random: Random) -> None:
         lambda: rewrite(root / "b/link", b"third"),
         lambda: ((root / "a").rename(root / "c"), (root / "c/new").write_text("new"), (root / "b/two").chmod(0o600)),
         lambda: ((root / "c/one").unlink(), (root / "c/one").symlink_to("/etc/passwd")),
+        lambda: (os.setxattr(root / "b/one", "user.a", b"1"), os.setxattr(root / "b", "user.b", b"2"), os.setxattr(root, "user.c", b"3")),
+        lambda: (os.removexattr(root / "b", "user.b"), os.setxattr(root / "b/one", "user.a", b"4"), (root / "b/one").chmod(0o4755)),
+        lambda: ((root / "c/one").unlink(), (root / "c/one").mkdir(), (root / "c/one/#*[").write_text("below a former link")),
+        lambda: (shutil.rmtree(root / "c"), restart_agent(projects.hosts, host)),
+        lambda: None,
     ]
+    skeleton = host.work_dir / "agent/volumes/.skeletons" / root.name
+    placeholder = (skeleton / "copy/large").stat()
     for change in changes:
         change()
         settle()
@@ -97,12 +112,42 @@ def check_changes(projects: Projects, host: Host, random: Random) -> None:
         projects.run("backup", "now", "files")
         assert bytes_read(host) - before < 20 * MB, bytes_read(host) - before
         projects.check_latest("files", root)
+        # No backup has touched the placeholder of the unchanged file, and none takes space.
+        assert (skeleton / "copy/large").stat().st_ctime_ns == placeholder.st_ctime_ns and placeholder.st_blocks == 0
+    check_failure_and_restore(projects, root)
     # Without its parent, a backup reads everything.
     for snapshot in projects.repository.glob("volumes/snapshots/*"):
         snapshot.unlink()
     projects.run("backup", "now", "files")
     projects.check_latest("files", root)
+    assert skeleton.exists()
     projects.compose("files", "down", "-v")
+    wait("the deletion of the skeleton", lambda: not skeleton.exists())
+
+
+def restart_agent(hosts: Hosts, host: Host) -> None:
+    registrations = host.log().count("registered with the leader")
+    os.kill(host.daemon("agent"), signal.SIGKILL)
+    wait("the next agent", lambda: host.log().count("registered with the leader") > registrations)
+    wait_joined(hosts)
+
+
+def check_failure_and_restore(projects: Projects, root: Path) -> None:
+    """The next backup has a change that a failed one has staged, and then that of a restore."""
+    saved, broken = (root / "b/one").read_bytes(), projects.hosts.directory / "tools/broken"
+    rewrite(root / "b/one", b"before the failure")
+    settle()
+    broken.touch()
+    assert "broken for the test" in projects.run("backup", "now", "files", status=1)
+    broken.unlink()
+    earlier = json.loads(projects.run("backup", "list", "files", "--json"))[-1]["snapshot"]
+    projects.run("backup", "now", "files")
+    projects.check_latest("files", root)
+    projects.compose("files", "restore", f"--snapshot={earlier}")
+    assert (root / "b/one").read_bytes() == saved
+    settle()
+    projects.run("backup", "now", "files")
+    projects.check_latest("files", root)
 
 
 def check_full_disk(projects: Projects, host: Host, random: Random) -> None:
