@@ -10,6 +10,7 @@
 
 pub mod backend;
 mod config;
+mod extractor;
 pub(crate) mod flat;
 mod implied;
 mod inspect;

@@ -11,8 +11,8 @@ use agent_config::registry_auth::Logins;
 use agent_model::error_text::error_chain;
 use durable_file::Writer;
 use tokio::sync::OwnedSemaphorePermit;
-use tokio_util::sync::CancellationToken;
 
+use super::extractor::Extractor;
 use super::pushed::{Located, Requester, is_pushed};
 use super::store::PulledImage;
 use super::{Image, ImageError, ImageRequest, Images, failed, load, local, registry};
@@ -174,7 +174,6 @@ impl Images {
 
     async fn get_once(&self, pull: Pull<'_>) -> Result<Image, ImageError> {
         let Pull { request, reference, container_id, .. } = pull;
-        let name_file = self.name_file(request, reference);
         let cached = || {
             request
                 .may_be_cached
@@ -188,40 +187,48 @@ impl Images {
         if let Some(image) = cached() {
             return Ok(image);
         }
-        let partial = self.partial();
-        for directory in [&partial.directory, &self.layers(), &self.directory.join("names")] {
+        let extractor = Extractor::new(self);
+        let image = self.fetch(pull, &extractor, permit).await;
+        extractor.close().await;
+        image
+    }
+
+    /// Contacts the image's source, and stores what it sends. The `permit` of the image's name lasts until then.
+    async fn fetch(
+        &self,
+        pull: Pull<'_>,
+        extractor: &Extractor,
+        permit: Option<OwnedSemaphorePermit>,
+    ) -> Result<Image, ImageError> {
+        let Pull { request, reference, .. } = pull;
+        for directory in [extractor.directory(), &self.layers(), &self.directory.join("names")] {
             fs::create_dir_all(directory).map_err(failed("create", directory))?;
         }
-        let mut found = self.find(pull, &partial.directory).await;
+        let mut found = self.find(pull, extractor).await;
         // A stored login may have expired, while the image is public or the agent has a credential helper.
         if matches!(found, Err(ImageError::Closed(_)))
             && request.owner.and(pull.logins).is_some()
             && self.pause(&self.flags.docker_registry, reference, pull.logins).check().is_ok()
         {
-            found = Box::pin(self.find(Pull { logins: None, ..pull }, &partial.directory))
-                .await
-                .or(found);
+            found = Box::pin(self.find(Pull { logins: None, ..pull }, extractor)).await.or(found);
         }
         let pulled = match found? {
             Found::Stored(image) => return Ok(image),
             Found::Pulled(pulled) => pulled,
         };
-        let permits: [Option<OwnedSemaphorePermit>; 2] =
-            [permit, Arc::clone(&self.unpacking).acquire_owned().await.ok()];
-        let (this, cancelled) = (self.clone(), CancellationToken::new());
-        let _cancel_on_drop = cancelled.clone().drop_guard();
-        let container_id = pull.container_id.to_owned();
-        let stored = tokio::task::spawn_blocking(move || {
-            let (_permits, partial) = (permits, partial);
-            this.keep(&pulled, &container_id, (&name_file, &partial.directory), &cancelled)
+        let (this, container_id) = (self.clone(), pull.container_id.to_owned());
+        let name_file = self.name_file(request, reference);
+        let stored = extractor.run(move |partial, cancelled| {
+            let _permit = permit;
+            this.keep(&pulled, &container_id, (&name_file, partial), cancelled)
         });
-        stored.await.map_err(|error| ImageError::Fetch(error.to_string()))?
+        stored.await
     }
 
-    async fn find(&self, pull: Pull<'_>, partial: &Path) -> Result<Found, ImageError> {
+    async fn find(&self, pull: Pull<'_>, extractor: &Extractor) -> Result<Found, ImageError> {
         let Pull { request, reference, .. } = pull;
         if let Some(image) = pull.pushed {
-            return Box::pin(self.fetch_pushed(image, pull.container_id, partial))
+            return Box::pin(self.fetch_pushed(image, pull.container_id, extractor))
                 .await
                 .map(Found::Pulled);
         }
@@ -248,7 +255,7 @@ impl Images {
         };
         let is_on_hub = registry::is_docker_hub(reference.registry.as_deref().unwrap_or(default));
         for mirror in self.mirrors.iter().filter(|_| is_on_hub) {
-            match self.pull_from(mirror, &on_mirror, logins.clone(), pull, partial).await {
+            match self.pull_from(mirror, &on_mirror, logins.clone(), pull, extractor).await {
                 Err(error) => {
                     tracing::warn!(
                         mirror,
@@ -259,14 +266,14 @@ impl Images {
                 found => return found,
             }
         }
-        let mut found = self.pull_from(default, reference, logins.clone(), pull, partial).await;
+        let mut found = self.pull_from(default, reference, logins.clone(), pull, extractor).await;
         // The default registry may itself be a mirror.
         if matches!(found, Err(ImageError::Closed(_)))
             && is_official
             && !is_on_hub
             && reference.registry.is_none()
         {
-            found = self.pull_from(default, &on_mirror, logins, pull, partial).await.or(found);
+            found = self.pull_from(default, &on_mirror, logins, pull, extractor).await.or(found);
         }
         match found {
             Err(ImageError::Closed(why)) if has_helpers => {
@@ -283,7 +290,7 @@ impl Images {
         reference: &Reference,
         logins: Logins,
         pull: Pull<'_>,
-        partial: &Path,
+        extractor: &Extractor,
     ) -> Result<Found, ImageError> {
         let web = (&self.web, self.pause(default, reference, pull.logins));
         let session =
@@ -300,7 +307,7 @@ impl Images {
         }
         let scope = pull.request.private_name("layers");
         let select = |digests: &[String]| self.select(digests, scope.as_deref(), pull.container_id);
-        Box::pin(registry::fetch(&session, &reference.version, partial, select))
+        Box::pin(registry::fetch(&session, &reference.version, extractor, select))
             .await
             .map(Found::Pulled)
     }

@@ -16,6 +16,7 @@ use task_launch::Reference;
 use task_secrets::{Content, Store};
 use tokio::sync::Semaphore;
 
+use super::extractor::Extractor;
 use super::store::{Digest, PulledImage};
 use super::{ImageError, Images, PARTIAL, config, failed, flat};
 
@@ -76,13 +77,14 @@ impl Images {
         Self { node: Some(node), ..self }
     }
 
-    /// Downloads the config and the missing layers into `partial`.
+    /// Downloads the config, and downloads and extracts the missing layers.
     pub(super) async fn fetch_pushed(
         &self,
         image: &Located<'_>,
         container_id: &str,
-        partial: &Path,
+        extractor: &Extractor,
     ) -> Result<PulledImage, ImageError> {
+        let partial = extractor.directory();
         let Location { namespace, id, .. } = &image.location;
         let (blob, mut text) =
             (self.fetch_blob(image, id, &partial.join("config")).await?, Vec::new());
@@ -94,6 +96,7 @@ impl Images {
         let name = |digest: &String| {
             format!("{LAYER_PREFIX}{:.31}", flat::name(&[namespace.clone(), digest.clone()]))
         };
+        let identify = |it: &String| Digest::Private { name: name(it), digest: it.clone() };
         let missing = self.missing_names(config.layers.iter().map(name).collect(), container_id);
         let wanted = config
             .layers
@@ -106,17 +109,17 @@ impl Images {
         let (slots, mut downloads) = (&Semaphore::new(PARALLEL_LAYERS), Vec::new());
         for (digest, number) in wanted {
             downloads.push(async move {
-                let _slot = slots.acquire().await;
+                let slot = slots.acquire().await;
                 let blob = self
                     .fetch_blob(image, &digest, &partial.join(format!("{number}.blob")))
                     .await?;
+                drop(slot);
+                extractor.extract(&identify(&digest), &blob).await?;
                 Ok::<_, ImageError>((digest, blob))
             });
         }
         let blobs = BTreeMap::from_iter(try_join_all(downloads).await?);
-        let layer = |it: &String| {
-            (Digest::Private { name: name(it), digest: it.clone() }, blobs.get(it).cloned())
-        };
+        let layer = |it: &String| (identify(it), blobs.get(it).cloned());
         let layers = config.layers.iter().map(layer).collect();
         Ok(PulledImage { runtime: config.runtime, layers, manifest_digest: Some(id.clone()) })
     }

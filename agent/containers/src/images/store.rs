@@ -16,7 +16,7 @@ use super::{Image, ImageError, Images, Runtime, failed, flat, layer};
 /// The start of the directory of a layer that was pulled with a login. No digest gives such a name.
 const LOGIN_PREFIX: char = 'l';
 
-/// An image whose layers are not yet extracted.
+/// An image whose layers are not yet stored.
 #[derive(Debug)]
 pub(super) struct PulledImage {
     pub(super) runtime: Runtime,
@@ -36,6 +36,17 @@ pub(super) enum Digest {
         name: String,
         digest: String,
     },
+}
+
+impl Digest {
+    /// Returns the name of the layer's directory and the digest of its content, unless only its archive has those.
+    pub(super) fn content(&self) -> Result<Option<(String, String)>, ImageError> {
+        Ok(match self {
+            Self::Content(digest) => Some((name(digest)?, digest.clone())),
+            Self::Private { name, digest } => Some((name.clone(), digest.clone())),
+            Self::Archive(_) => None,
+        })
+    }
 }
 
 /// A layer to extract.
@@ -196,7 +207,7 @@ impl<'a> Layer<'a> {
         Ok(Self { name: name(&digest)?, digest, blob })
     }
 
-    /// Extracts the layer, unless it occurred earlier in the same image.
+    /// Extracts the layer, unless that happened at its download, or it occurred earlier in the same image.
     fn unpack(
         &self,
         partial: &Path,

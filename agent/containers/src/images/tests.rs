@@ -207,3 +207,70 @@ async fn retry_after_pauses_later_pulls_with_the_same_login() {
     assert_eq!(registry.rules().requests, 0);
     registry.get(&images, "a/app:1", Some("blog"), "valid").await.expect("another login");
 }
+
+/// Serves an image with two layers. Sends `upper` for its upper layer, but only once the store in `work_dir` has extracted the lower one.
+fn serve_layers(work_dir: &Path, upper: &'static [u8]) -> String {
+    let digest = |bytes: &[u8]| digest_text(&ring::digest::digest(&ring::digest::SHA256, bytes));
+    let ids = [digest(&[0; 1024]), digest(&[0; 2048])];
+    let config = json!({"rootfs": {"diff_ids": ids}}).to_string();
+    let parts = ids.clone().map(|it| json!({"digest": it, "size": 1}));
+    let config_id = digest(config.as_bytes());
+    let manifest = json!({"config": {"digest": config_id, "size": 1}, "layers": parts}).to_string();
+    let (partial, lower) =
+        (work_dir.join(IMAGES).join(PARTIAL), layer::name(&ids[0]).expect("a name"));
+    let respond = Arc::new(move |head: String| -> Vec<u8> {
+        if head.contains(&ids[1]) {
+            let pulls = || fs::read_dir(&partial).into_iter().flatten().flatten();
+            while !pulls().any(|it| it.path().join(&lower).exists()) {
+                thread::sleep(Duration::from_millis(5));
+            }
+            upper.to_vec()
+        } else if head.contains(&ids[0]) {
+            vec![0; 1024]
+        } else {
+            if head.contains(&config_id) { &config } else { &manifest }.clone().into_bytes()
+        }
+    });
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = format!("http://{}", listener.local_addr().expect("an address"));
+    thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let respond = Arc::clone(&respond);
+            thread::spawn(move || {
+                let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+                let body = respond(lines.take_while(|it| !it.is_empty()).collect());
+                let head = format!(
+                    "HTTP/1.1 200 X\r\nConnection: close\r\nContent-Length: {}\r\n\r\n",
+                    body.len()
+                );
+                let _ = stream.write_all(&[head.as_bytes(), &body].concat());
+            });
+        }
+    });
+    address
+}
+
+#[tokio::test]
+async fn a_layer_is_extracted_while_others_download_and_stored_only_if_all_are_intact() {
+    for (upper, is_intact) in [(&[0; 2048][..], true), (&[0; 3072][..], false)] {
+        let work = tempfile::tempdir().expect("a directory");
+        let mut images = images(work.path());
+        images.flags.docker_registry = serve_layers(work.path(), upper);
+        let request = ImageRequest {
+            name: "a/app",
+            may_be_cached: true,
+            logins: None,
+            is_for_docker: true,
+            owner: None,
+        };
+        let result = images.get(request, "container").await;
+        let count = |directory: PathBuf| fs::read_dir(directory).expect("read").count();
+        assert_eq!(
+            (result.is_ok(), count(images.layers()) > 0),
+            (is_intact, is_intact),
+            "{result:?}"
+        );
+        assert!(is_intact || matches!(result, Err(ImageError::Layer { .. })), "{result:?}");
+        assert_eq!(count(images.directory.join(PARTIAL)), 0);
+    }
+}

@@ -5,7 +5,6 @@ mod endpoint;
 mod session;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 
 use futures::future::try_join_all;
 use images::archive::{Blob, INDEX_DEPTH, Manifest};
@@ -14,6 +13,7 @@ use tokio::sync::Semaphore;
 
 pub(super) use self::endpoint::{DOCKER_HUB, is_docker_hub};
 pub(super) use self::session::Session;
+use super::extractor::Extractor;
 use super::store::{Digest, PulledImage};
 use super::{ImageError, config, schema1};
 use crate::download::digest_text;
@@ -21,12 +21,12 @@ use crate::download::digest_text;
 /// The number of layers that one pull downloads concurrently.
 const PARALLEL_LAYERS: usize = 6;
 
-/// Pulls a tag or digest into `partial`. `select` identifies the layers, given their content digests, and returns
+/// Pulls a tag or digest. `select` identifies the layers, given their content digests, and returns
 /// which to download.
 pub(super) async fn fetch(
     session: &Session,
     version: &str,
-    partial: &Path,
+    extractor: &Extractor,
     select: impl FnOnce(&[String]) -> Result<Vec<(Digest, bool)>, ImageError>,
 ) -> Result<PulledImage, ImageError> {
     let mut text = document(session, "manifests", version).await?;
@@ -44,16 +44,17 @@ pub(super) async fn fetch(
         let old: schema1::Description = serde_json::from_slice(&text)
             .map_err(|_| ImageError::Fetch("the manifest describes no image".to_owned()))?;
         let digests = old.layers();
-        let blobs = layers(session, &digests, &[], partial).await?;
+        let blobs = layers(session, &digests, &[], extractor).await?;
         let layers = digests.into_iter().map(Digest::Archive).zip(blobs).collect();
         // Registries do not address a signed manifest by the digest of its text.
         return Ok(PulledImage { runtime: old.runtime()?, layers, manifest_digest: None });
     };
     let config = config::parse(&document(session, "blobs", &descriptor.digest).await?)?;
     let digests: Vec<_> = manifest.layers.into_iter().map(|layer| layer.digest).collect();
-    let (identities, missing): (Vec<_>, Vec<_>) = select(&config.layers)?.into_iter().unzip();
-    let mut image = PulledImage::new(config, layers(session, &digests, &missing, partial).await?)?;
-    for ((digest, _), identity) in image.layers.iter_mut().zip(identities) {
+    let selected = select(&config.layers)?;
+    let mut image =
+        PulledImage::new(config, layers(session, &digests, &selected, extractor).await?)?;
+    for ((digest, _), (identity, _)) in image.layers.iter_mut().zip(selected) {
         *digest = identity;
     }
     Ok(PulledImage { manifest_digest, ..image })
@@ -72,22 +73,29 @@ async fn document(session: &Session, kind: &str, version: &str) -> Result<Vec<u8
     })
 }
 
-/// Downloads each distinct layer that is not known to be present. Extraction verifies the content.
+/// Downloads each distinct layer that is not known to be present, and extracts those that are `selected`.
+/// Extraction verifies the content.
 async fn layers(
     session: &Session,
     digests: &[String],
-    missing: &[bool],
-    partial: &Path,
+    selected: &[(Digest, bool)],
+    extractor: &Extractor,
 ) -> Result<Vec<Option<Blob>>, ImageError> {
     let slots = &Semaphore::new(PARALLEL_LAYERS);
     let (mut downloads, mut seen) = (Vec::new(), BTreeSet::new());
     for (number, digest) in digests.iter().enumerate() {
-        if missing.get(number) != Some(&false) && seen.insert(digest) {
+        let selected = selected.get(number);
+        if selected.is_none_or(|(_, is_missing)| *is_missing) && seen.insert(digest) {
             downloads.push(async move {
-                let _slot = slots.acquire().await;
-                let file = partial.join(format!("{number}.blob"));
+                let slot = slots.acquire().await;
+                let file = extractor.directory().join(format!("{number}.blob"));
                 let size = session.download(digest, &file).await?;
-                Ok::<_, ImageError>((digest.clone(), Blob { file, offset: 0, size }))
+                drop(slot);
+                let blob = Blob { file, offset: 0, size };
+                if let Some((identity, _)) = selected {
+                    extractor.extract(identity, &blob).await?;
+                }
+                Ok::<_, ImageError>((digest.clone(), blob))
             });
         }
     }
