@@ -31,7 +31,10 @@ pub fn create(runtime: &Path) -> io::Result<PathBuf> {
     let is_mounted = path.metadata()?.dev() != runtime.metadata()?.dev();
     // Its own mount, even in a tmpfs: `/run` is usually `noexec`, and a configuration file can be a script.
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
-    if is_mounted || mount(Some("tmpfs"), &path, Some("tmpfs"), flags, Some("mode=700")).is_ok() {
+    // Linux has `noswap` since 6.4, and only outside user namespaces.
+    let mounts =
+        |options: &str| mount(Some("tmpfs"), &path, Some("tmpfs"), flags, Some(options)).is_ok();
+    if is_mounted || mounts("mode=700,noswap") || mounts("mode=700") {
         return Ok(path);
     }
     fs::remove_dir(&path)?;

@@ -19,6 +19,11 @@ use crate::container::spec::Spec;
 
 /// The directories in which interpreters and package managers cache files.
 const CACHES: [&str; 3] = ["__pycache__", ".cache", ".npm"];
+/// The directories of the Filesystem Hierarchy Standard. What a task in `/` writes there is no result.
+const SYSTEM: [&str; 20] = [
+    "bin", "boot", "dev", "etc", "home", "lib", "lib32", "lib64", "libx32", "media", "mnt", "opt",
+    "proc", "root", "run", "sbin", "sys", "tmp", "usr", "var",
+];
 /// The maximum depth below the working directory. Each level holds three descriptors.
 const DEPTH_MAX: usize = 128;
 
@@ -28,7 +33,7 @@ fn directory_flags() -> OFlag {
 
 /// Keeps the results of a task whose processes have all exited. An entry that the sandbox already has stays as it is.
 pub(crate) fn keep(spec: &Spec) -> io::Result<()> {
-    let directory = spec.working_directory.as_deref().filter(|path| path.parent().is_some());
+    let directory = spec.working_directory.as_deref();
     let file_system = spec.file_system.as_ref().filter(|own| spec.is_job && own.is_image());
     let Some((directory, file_system)) = directory.zip(file_system) else { return Ok(()) };
     let root = file_system.images().last().filter(|root| root.backend == Backend::Overlay);
@@ -69,7 +74,11 @@ fn merge(
         let entry = entry?;
         let (name, metadata) = (entry.file_name(), entry.metadata()?);
         let (name, inner) = (name.as_os_str(), path.join(&name));
-        if mounts.contains(&inner.as_path()) || CACHES.iter().any(|cache| name == *cache) {
+        let is_system = path.parent().is_none() && SYSTEM.iter().any(|own| name == *own);
+        if is_system
+            || mounts.contains(&inner.as_path())
+            || CACHES.iter().any(|cache| name == *cache)
+        {
             continue;
         }
         if metadata.is_dir() {
@@ -155,6 +164,20 @@ mod tests {
             ["new", "new", "log"]
         );
         assert_eq!((fs::read_dir(&sandbox)?.count(), fs::read_dir(&outside)?.count()), (4, 0));
+        Ok(())
+    }
+
+    #[test]
+    fn the_root_directory_is_kept_without_the_systems_own() -> io::Result<()> {
+        let (layer, sandbox) = (tempfile::tempdir()?, tempfile::tempdir()?);
+        let written =
+            [("out.csv", true), ("plots/etc/a", true), ("etc/hosts", false), ("tmp/b", false)];
+        for file in written.map(|(file, _)| layer.path().join(file)) {
+            fs::create_dir_all(file.with_file_name(""))?;
+            fs::write(file, "new")?;
+        }
+        keep_files((layer.path(), Path::new("/")), sandbox.path(), &[])?;
+        assert_eq!(written.map(|(file, _)| (file, sandbox.path().join(file).exists())), written);
         Ok(())
     }
 }
