@@ -1,7 +1,8 @@
 //! `/api/usage`: adds up the histories of the agents, as far as a principal may view them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use futures::StreamExt;
@@ -10,11 +11,12 @@ use http::request::Parts;
 use protocol::access::Action;
 use protocol::redact::uri_passwords;
 use protocol::v1::FrameworkInfo;
-use statemachine::State;
+use scheduler_core::ingress;
 use statemachine::agent::Agent;
+use statemachine::{AgentId, State, Time};
 use task_samples::api::{Missing, POINTS_MAX, Query, Series, Usage};
 use task_samples::table::{Rows, Scope, Selection, Table};
-use task_usage::names::selects;
+use task_usage::names::{is_framework, selects, short_name};
 
 use crate::auth::Permissions;
 use crate::frontends::http::body::{ApiError, Body};
@@ -24,6 +26,7 @@ use crate::frontends::tasks::agent::pair;
 use crate::frontends::tasks::fan_out;
 use crate::service::builtin::{self, Snapshot};
 use crate::service::master::Master;
+use crate::service::workload_hosts;
 use crate::views::reservations::Reservations;
 use crate::wire::convert::decode_own;
 
@@ -65,7 +68,7 @@ fn parse(text: &str) -> Result<Query, String> {
     Ok(Query { name, host, since, until, points, by })
 }
 
-/// Asks the agents. Those that do not respond are listed in the result.
+/// Asks the agents that can have samples. Those that do not respond are listed in the result.
 pub(crate) async fn collect(
     master: &Arc<Master>,
     parts: &Parts,
@@ -75,9 +78,10 @@ pub(crate) async fn collect(
     // A master that is cut off would not learn of revocations.
     leader::leader(master)?;
     let (viewer, asked) = (permissions.clone(), query.clone());
+    let hosts = hosts(master, query).await;
     let plan = move |master: &Master, snapshot: &Snapshot| {
         let (selection, agents) =
-            (select(master, snapshot, &viewer, &asked), agents(snapshot, &asked.host));
+            (select(master, snapshot, &viewer, &asked), agents(snapshot, &asked.host, hosts));
         let state = State::clone(&snapshot.machines.cluster.state);
         (Reservations::of(&state, &agents, &selection), selection, agents, state)
     };
@@ -130,8 +134,60 @@ fn framework_name(state: &State, id: &str) -> String {
     uri_passwords(name.as_deref().filter(|name| !name.is_empty()).unwrap_or(id)).into_owned()
 }
 
-fn agents(snapshot: &Snapshot, host: &str) -> Vec<Arc<Agent>> {
+/// The agents that can have samples of some workloads.
+struct Hosts {
+    /// Those that have run their tasks.
+    used: BTreeSet<AgentId>,
+    /// Whether the ingress hosts may have counted requests for them.
+    is_routed: bool,
+}
+
+/// Finds the hosts of the workloads that a query names. Returns `None` if it may concern any host.
+async fn hosts(master: &Master, query: &Query) -> Option<Hosts> {
+    if query.name.is_empty() || !query.host.is_empty() {
+        return None;
+    }
+    let (machines, name) = (master.committed.machines(), short_name(&query.name));
+    let (state, [is_known, is_routed]) = (&machines.scheduler, <[AtomicBool; 2]>::default());
+    let note = |workload: &str| {
+        if !selects(&name, workload) {
+            return false;
+        }
+        is_known.store(true, Ordering::Relaxed);
+        if workload.starts_with('/') && !is_framework(workload) {
+            // The routes of a removed service are unknown.
+            let service = workload.parse().ok().and_then(|id| state.service(&id));
+            let has_routes = service.is_none_or(|it| {
+                it.versions.values().any(|own| !own.spec.template.routes.is_empty())
+            });
+            is_routed.fetch_or(has_routes, Ordering::Relaxed);
+        }
+        true
+    };
+    // These also include the workloads that have never run.
+    for workload in
+        state.services.keys().map(|id| id.as_str()).chain(state.jobs.keys().map(|name| &**name))
+    {
+        note(workload);
+    }
+    let used = workload_hosts::find(master, Time(query.since), note).await?;
+    // Any other name is that of an instance, or of another framework's executor.
+    is_known.into_inner().then(|| Hosts { used, is_routed: is_routed.into_inner() })
+}
+
+fn agents(snapshot: &Snapshot, host: &str, hosts: Option<Hosts>) -> Vec<Arc<Agent>> {
     let state = &snapshot.machines.cluster.state;
+    if let Some(Hosts { mut used, is_routed }) = hosts {
+        if is_routed {
+            let constraints = ingress::constraints(&snapshot.machines.scheduler);
+            let proxies = state
+                .agents
+                .values()
+                .filter(|it| ingress::selects_by(&constraints, snapshot.view(), it));
+            used.extend(proxies.map(|it| it.id));
+        }
+        return used.iter().filter_map(|id| state.agents.get(id)).cloned().collect();
+    }
     let named = state.find_agent(host);
     let is_named = |it: &&Arc<Agent>| {
         host.is_empty() || Some(it.id) == named || *it.description.hostname == *host
