@@ -81,6 +81,11 @@ impl Archived {
         Ok(described.rev().collect())
     }
 
+    /// Returns the names and contents of a sandbox's files. A file has none.
+    pub(super) fn into_files(self) -> Option<impl Iterator<Item = (&'static str, Vec<u8>)>> {
+        self.output.is_none().then(|| OUTPUTS.into_iter().zip(self.contents))
+    }
+
     /// Returns a copy of the file, and the [identity](files::FILE) of the original.
     pub(super) fn open(&self) -> Result<(File, String), FileError> {
         let output = self.output.ok_or(FileError::Directory)?;

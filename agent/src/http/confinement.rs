@@ -22,11 +22,15 @@ pub(super) struct Confinement {
 impl Confinement {
     /// Reads the header, if there is one.
     pub(super) fn of(headers: &HeaderMap) -> Option<Self> {
-        let text = headers.get(TASK_HEADER)?.to_str().unwrap_or_default();
+        Some(Self::parse(headers.get(TASK_HEADER)?.to_str().unwrap_or_default()))
+    }
+
+    /// Parses a value of the header.
+    pub(super) fn parse(text: &str) -> Self {
         let value = |name| parameter(text, name).unwrap_or_default();
         let executor =
             ExecutorKey { framework_id: value("framework"), executor_id: value("executor") };
-        Some(Self { executor, has_volumes: value("volumes") == "true" })
+        Self { executor, has_volumes: value("volumes") == "true" }
     }
 
     /// Returns whether a container is the executor's, or is nested in that one.

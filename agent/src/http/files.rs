@@ -171,14 +171,26 @@ async fn with<T>(
     work: impl FnOnce(&Path) -> Result<T, FileError>,
     instead: impl FnOnce(Archived) -> Result<T, FileError>,
 ) -> Result<T, FileError> {
+    with_queue(api, caller, path, work, instead).await.map(|(result, _)| result)
+}
+
+/// Like [`with`], and also returns the queue for further access to the path.
+pub(super) async fn with_queue<T>(
+    api: &Api,
+    caller: &Caller,
+    path: &str,
+    work: impl FnOnce(&Path) -> Result<T, FileError>,
+    instead: impl FnOnce(Archived) -> Result<T, FileError>,
+) -> Result<(T, Queue), FileError> {
     let work_dir = &api.config.work_dir;
     let host_path = host_path(work_dir, api.data.read().state.agent_id(), path);
     let disk = {
         let _permit = Queue::Files(work_dir.clone()).permits().acquire_owned().await;
         block_in_place(|| disk_on_the_way(host_path.as_ref().unwrap_or(work_dir), work_dir))
     };
-    let _permit = Queue::Files(disk).permits().acquire_owned().await;
-    block_in_place(|| {
+    let queue = Queue::Files(disk);
+    let _permit = queue.clone().permits().acquire_owned().await;
+    let result = block_in_place(|| {
         let resolved = resolve(api, caller, path, host_path.as_deref());
         let result = resolved.and_then(|found| work(&proc_fd_path(&found)));
         // This is checked last, because a slot may have passed the sandbox to its next index during the work.
@@ -186,7 +198,15 @@ async fn with<T>(
             Some(vacated) => instead(unarchive(api, caller, &vacated)?),
             None => result,
         }
-    })
+    });
+    Ok((result?, queue))
+}
+
+/// Returns whether a sandbox's task has no directory any more. It blocks.
+pub(super) fn is_vacated(api: &Api, path: &str) -> bool {
+    let work_dir = &api.config.work_dir;
+    let host_path = host_path(work_dir, api.data.read().state.agent_id(), path);
+    host_path.is_some_and(|path| Vacated::of(work_dir, &path).is_some())
 }
 
 /// Lists a directory by name. The returned paths start with the requested one.
@@ -243,7 +263,7 @@ fn volumes(api: &Api) -> Vec<PathBuf> {
 }
 
 /// Returns the names of a file's user and group, or their ids if they have no names.
-fn owner(metadata: &Metadata) -> (String, String) {
+pub(super) fn owner(metadata: &Metadata) -> (String, String) {
     names(metadata.uid(), metadata.gid())
 }
 

@@ -27,16 +27,10 @@ pub(super) async fn handle(
     data: &SharedData,
     request: http::Request<Incoming>,
 ) -> Reply {
-    if request.method() != Method::POST {
-        return reply::only_post(request.method());
-    }
-    let request: Request = match read_json(request).await {
+    let request = match parse(request).await {
         Ok(request) => request,
         Err(rejection) => return *rejection,
     };
-    if let Err(cause) = request.query.check() {
-        return reply::bad_request(cause);
-    }
     let _permit = READS.acquire().await;
     let encoded = block_in_place(|| {
         let mut tasks = running(&data.read().state, &request);
@@ -52,6 +46,15 @@ pub(super) async fn handle(
             reply::text(StatusCode::INTERNAL_SERVER_ERROR, format!("Cannot read the logs: {error}"))
         }
     }
+}
+
+pub(super) async fn parse(request: http::Request<Incoming>) -> Result<Request, Box<Reply>> {
+    if request.method() != Method::POST {
+        return Err(reply::only_post(request.method()).into());
+    }
+    let request: Request = read_json(request).await?;
+    request.query.check().map_err(|cause| Box::new(reply::bad_request(cause)))?;
+    Ok(request)
 }
 
 /// Lists the tasks of the selected workloads that have containers, with those.

@@ -12,6 +12,7 @@ mod copies;
 mod executor;
 mod files;
 mod flat;
+mod log_changes;
 mod logs;
 mod metered;
 mod metrics;
@@ -21,6 +22,7 @@ mod port_forward;
 mod reply;
 mod request;
 mod routes;
+mod sandbox_archive;
 mod stranger;
 mod usage;
 mod v0;
@@ -157,7 +159,7 @@ fn now() -> f64 {
 
 /// Routes a request by the longest matching path prefix, on segment boundaries. Every path is also served below
 /// `/slave(1)`. The executor socket serves only the v1 APIs.
-async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply {
+async fn route(api: &Arc<Api>, request: Request<Incoming>, is_socket: bool) -> Reply {
     let accepts_gzip = gzip::is_accepted(request.headers());
     let path = query::decode(request.uri().path());
     if api.config.access.operators.firewall_rules.as_ref().is_some_and(|it| it.disables(&path)) {
@@ -172,8 +174,14 @@ async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply 
         let cause = "This endpoint is not available on the executor socket";
         return reply::text(StatusCode::FORBIDDEN, cause);
     }
-    let writing =
-        ["/api/v1", "/logging/toggle", "/volumes/import", "/volumes/keep", "/port-forward"];
+    let writing = [
+        "/api/v1",
+        "/files/archive",
+        "/logging/toggle",
+        "/volumes/import",
+        "/volumes/keep",
+        "/port-forward",
+    ];
     let realm = match () {
         () if is("/api/v1/executor") => Realm::Executor,
         () if writing.into_iter().any(is) => Realm::ReadWrite,
@@ -200,6 +208,9 @@ async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply 
         () if is("/logging/toggle") => {
             toggle_logging(&caller, request.uri()).unwrap_or_else(|error| *error)
         }
+        () if is("/files/archive") => {
+            return Box::pin(sandbox_archive::handle(api, caller, request)).await;
+        }
         () if is("/files/download") => return files::download(api, &caller, &query).await,
         () if is("/volumes/export") => {
             return volumes::export(api, &caller, &query).unwrap_or_else(|error| *error);
@@ -210,6 +221,9 @@ async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply 
         () if is("/port-forward") => return containers::forward_port(api, &caller, request).await,
         () if is("/volumes/import") => volumes::import(api, &caller, request).await,
         () if is("/logs") => match caller.permit(Action::AccessSandboxes, None) {
+            Ok(()) if is("/logs/changes") => {
+                return Box::pin(log_changes::handle(&api.config, request)).await;
+            }
             Ok(()) => Box::pin(logs::handle(&api.config, &api.data, request)).await,
             Err(_) => reply::text(StatusCode::FORBIDDEN, "This requires access to all sandboxes"),
         },

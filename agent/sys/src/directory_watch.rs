@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs;
+use std::io;
 use std::mem::MaybeUninit;
 use std::os::fd::OwnedFd;
 use std::path::Path;
@@ -24,9 +25,9 @@ static INSTANCE: LazyLock<Option<OwnedFd>> = LazyLock::new(|| {
     Some(instance)
 });
 
-/// Returns the signal of each watch descriptor.
-fn signals() -> MutexGuard<'static, BTreeMap<i32, Arc<Notify>>> {
-    static SIGNALS: Mutex<BTreeMap<i32, Arc<Notify>>> = Mutex::new(BTreeMap::new());
+/// Returns the signals of each watch descriptor.
+fn signals() -> MutexGuard<'static, BTreeMap<i32, Vec<Arc<Notify>>>> {
+    static SIGNALS: Mutex<BTreeMap<i32, Vec<Arc<Notify>>>> = Mutex::new(BTreeMap::new());
     SIGNALS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -35,37 +36,44 @@ fn dispatch(instance: &OwnedFd) {
     let mut events = inotify::Reader::new(instance, &mut buffer);
     loop {
         match events.next() {
-            Ok(event) => signals().remove(&event.wd()).iter().for_each(|it| it.notify_one()),
+            Ok(event) => {
+                signals().remove(&event.wd()).iter().flatten().for_each(|it| it.notify_one())
+            }
             Err(Errno::INTR) => {}
             Err(_) => return,
         }
     }
 }
 
-/// A watch for one change. A later watch of the same directory replaces it.
+/// A watch for one change.
 #[derive(Debug, Default)]
 pub struct DirectoryWatch(Arc<Notify>);
 
 impl DirectoryWatch {
     /// Starts watching. It blocks while it lists the directories.
     pub fn new(root: &Path) -> Self {
-        let changes =
-            WatchFlags::CREATE | WatchFlags::DELETE | WatchFlags::MODIFY | WatchFlags::MOVE;
-        let flags = changes | WatchFlags::ONESHOT | WatchFlags::ONLYDIR | WatchFlags::DONT_FOLLOW;
         let (watch, mut pending) = (Self::default(), VecDeque::from([root.to_owned()]));
         for _ in 0..DIRECTORIES_MAX {
-            let Some((instance, directory)) = INSTANCE.as_ref().zip(pending.pop_front()) else {
-                break;
-            };
-            let mut all = signals();
-            let Ok(descriptor) = inotify::add_watch(instance, &directory, flags) else { continue };
-            all.insert(descriptor, Arc::clone(&watch.0));
-            drop(all);
+            let Some(directory) = pending.pop_front() else { break };
+            if watch.add(&directory).is_err() {
+                continue;
+            }
             let entries = fs::read_dir(directory).into_iter().flatten().flatten();
             let inner = entries.filter(|it| it.file_type().is_ok_and(|it| it.is_dir()));
             pending.extend(inner.map(|it| it.path()).take(DIRECTORIES_MAX - pending.len()));
         }
         watch
+    }
+
+    /// Also watches the files directly in a directory.
+    pub fn add(&self, directory: &Path) -> io::Result<()> {
+        let changes =
+            WatchFlags::CREATE | WatchFlags::DELETE | WatchFlags::MODIFY | WatchFlags::MOVE;
+        let flags = changes | WatchFlags::ONESHOT | WatchFlags::ONLYDIR | WatchFlags::DONT_FOLLOW;
+        let (instance, mut all) = (INSTANCE.as_ref().ok_or(io::ErrorKind::Unsupported)?, signals());
+        let descriptor = inotify::add_watch(instance, directory, flags)?;
+        all.entry(descriptor).or_default().push(Arc::clone(&self.0));
+        Ok(())
     }
 
     /// Waits for a change since the start of the watch.
@@ -76,13 +84,15 @@ impl DirectoryWatch {
 
 impl Drop for DirectoryWatch {
     fn drop(&mut self) {
-        signals().retain(|descriptor, signal| {
-            let is_own = Arc::ptr_eq(signal, &self.0);
-            if is_own && let Some(instance) = &*INSTANCE {
+        signals().retain(|descriptor, waiting| {
+            waiting.retain(|signal| !Arc::ptr_eq(signal, &self.0));
+            if waiting.is_empty()
+                && let Some(instance) = &*INSTANCE
+            {
                 // A change may have removed it already.
                 let _ = inotify::remove_watch(instance, *descriptor);
             }
-            !is_own
+            !waiting.is_empty()
         });
     }
 }
@@ -99,10 +109,12 @@ mod tests {
     async fn only_a_change_of_its_own_tree_signals_a_watch() {
         let [own, other] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
         fs::create_dir_all(own.path().join("a/b")).expect("created");
-        let [earlier, watch, idle] = [&own, &own, &other].map(|it| DirectoryWatch::new(it.path()));
+        let [earlier, watch, second, idle] =
+            [&own, &own, &own, &other].map(|it| DirectoryWatch::new(it.path()));
         drop(earlier);
         fs::write(own.path().join("a/b/file"), "data").expect("written");
         timeout(Duration::from_secs(60), watch.changed()).await.expect("a signal");
+        timeout(Duration::from_secs(60), second.changed()).await.expect("a signal");
         timeout(Duration::ZERO, idle.changed()).await.expect_err("no signal");
     }
 }

@@ -1,6 +1,7 @@
 //! Copies a task's stdout and stderr from its sandbox, including rotated files (`stdout.1`,
 //! `stdout.2`), oldest first.
 
+use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 
 use protocol::v1::ContainerId;
@@ -8,6 +9,8 @@ use task_logs::sandbox::{DROP_MARKER, UNSTORED_MARKER, truncation_marker};
 use task_logs::write::LINE_BYTES_MAX;
 use tokio::io::{AsyncWrite, AsyncWriteExt, Stderr, Stdout};
 
+use super::download::outputs::{self, Outputs};
+use super::leader::Leader;
 use super::relay::{AgentRoute, AgentTarget, RouteError};
 use super::sandbox_location::{Location, OutputError, read_file};
 use crate::plain;
@@ -25,6 +28,8 @@ pub(crate) struct Sandbox {
     route: Option<AgentRoute>,
     /// Set once the directory is found.
     directory: Option<String>,
+    /// Stands for the files of a task that has ended.
+    loaded: Option<Outputs>,
     is_required: bool,
     stdout: (CopyPosition, Stdout),
     stderr: (CopyPosition, Stderr),
@@ -32,9 +37,9 @@ pub(crate) struct Sandbox {
 
 /// The files of one sandbox.
 #[derive(Debug)]
-struct Files {
-    agent: AgentRoute,
-    directory: String,
+enum Files {
+    Remote { agent: AgentRoute, directory: String },
+    Loaded(Outputs),
 }
 
 /// The copy position in stdout or stderr.
@@ -90,6 +95,7 @@ impl Sandbox {
             location: Location::new(ids, container),
             route: None,
             directory: None,
+            loaded: None,
             is_required: false,
             stdout: (CopyPosition::default(), tokio::io::stdout()),
             stderr: (CopyPosition::default(), tokio::io::stderr()),
@@ -117,6 +123,28 @@ impl Sandbox {
         matches!(files.read(UNSTORED_MARKER, 0).await, Ok(Some(_)))
     }
 
+    /// Reads the output of ended command tasks, each given as its agent and its id, with one request per agent. Returns the
+    /// sandboxes that need no further request, by task.
+    pub(crate) async fn load(
+        leader: &Leader,
+        framework: &str,
+        tasks: &[(&str, &str)],
+    ) -> BTreeMap<String, Self> {
+        let mut all = outputs::read(leader, framework, tasks).await;
+        let open = |&(agent, id): &(&str, &str)| {
+            let (id, outputs) = all.remove_entry(id)?;
+            let ids = (framework, id.as_str());
+            let sandbox = Self::of_task(AgentTarget::on_agent(leader, ids, agent), ids, None);
+            Some((id, Self { loaded: Some(outputs), ..sandbox }))
+        };
+        tasks.iter().filter_map(open).collect()
+    }
+
+    /// Returns whether it needs no request.
+    pub(crate) fn is_loaded(&self) -> bool {
+        self.loaded.is_some()
+    }
+
     /// Makes a missing sandbox an error. Otherwise it has no output yet.
     pub(crate) fn require(&mut self) {
         self.is_required = true;
@@ -124,6 +152,9 @@ impl Sandbox {
 
     /// Finds the directory on the agent, and returns its files if it exists.
     async fn locate(&mut self) -> Result<Option<Files>, OutputError> {
+        if let Some(outputs) = &self.loaded {
+            return Ok(Some(Files::Loaded(outputs.clone())));
+        }
         if self.directory.is_none() {
             let agent = match &self.route {
                 Some(route) => route,
@@ -135,7 +166,7 @@ impl Sandbox {
             }
         }
         let found = self.route.clone().zip(self.directory.clone());
-        Ok(found.map(|(agent, directory)| Files { agent, directory }))
+        Ok(found.map(|(agent, directory)| Files::Remote { agent, directory }))
     }
 
     /// Escapes control characters on streams that are terminals. `copy` is then not cancel safe.
@@ -301,9 +332,17 @@ impl Files {
 
     /// Reads a chunk of a file, which is empty at its end. Returns `None` if the file does not exist.
     async fn read(&self, name: &str, offset: u64) -> Result<Option<Chunk>, OutputError> {
-        let found =
-            read_file(&self.agent, format!("{}/{name}", self.directory), (offset, CHUNK_BYTES))
-                .await?;
+        let found = match self {
+            Self::Remote { agent, directory } => {
+                read_file(agent, format!("{directory}/{name}"), (offset, CHUNK_BYTES)).await?
+            }
+            Self::Loaded(files) => {
+                return Ok(files.get(name).map(|all| {
+                    let data = all.get(offset as usize..).unwrap_or_default().to_vec();
+                    Chunk { file: name.to_owned(), size: all.len() as u64, data }
+                }));
+            }
+        };
         Ok(found.and_then(|(file, response)| {
             response.read_file.map(|read| Chunk { file, size: read.size, data: read.data })
         }))

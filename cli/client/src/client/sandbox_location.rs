@@ -80,7 +80,7 @@ impl Location {
     }
 
     /// Returns the path on a Mesolith agent.
-    fn own(&self) -> String {
+    pub(super) fn own(&self) -> String {
         let Self { framework, executor, run, nested } = self;
         let run = run.as_deref().filter(|_| !nested.is_empty()).unwrap_or("latest");
         format!("/framework/{framework}/executor/{executor}/{run}{nested}")

@@ -268,7 +268,7 @@ impl Logs {
             if !self.follow {
                 return Ok(code);
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
+            reader.print_for(leader, POLL_INTERVAL).await?;
         }
     }
 }

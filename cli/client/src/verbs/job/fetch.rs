@@ -4,17 +4,18 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::ensure;
+use anyhow::{anyhow, ensure};
 use clap::Args;
 use futures::StreamExt;
 use routes::types::{Attempt, RunDetail, RunState};
+use task_tools::sandbox_archive::SANDBOXES_MAX;
 
 use super::target::{attempts, find, read_repeated, select, warn_of_mixed_images};
-use crate::client::{AgentTarget, Download, Leader};
+use crate::client::{Download, Leader};
 use crate::exit;
 use crate::say::{chain, say};
 
-const CONCURRENT_INDEXES: usize = 4;
+const CONCURRENT_ARCHIVES: usize = 4;
 /// How many of the indexes without results are listed.
 const NAMED_INDEXES: usize = 10;
 /// Where a container with an image has its sandbox by default.
@@ -72,15 +73,26 @@ impl Fetch {
                 named.join(", ")
             ));
         }
-        let copies = last.into_values().map(|(attempt, position)| async move {
-            (attempt.index, self.copy(leader, (&runs[position], &attempt), number).await)
-        });
-        let mut copies = futures::stream::iter(copies).buffered(CONCURRENT_INDEXES);
+        let mut groups = BTreeMap::<(usize, &str), Vec<&Attempt>>::new();
+        for (attempt, position) in last.values() {
+            groups.entry((*position, &attempt.agent_id)).or_default().push(attempt);
+        }
+        let mut copies = Vec::new();
+        for ((position, _), own) in &groups {
+            copies.extend(own.chunks(SANDBOXES_MAX).map(|batch| async move {
+                batch.iter().zip(self.copy(leader, &runs[*position], batch, number).await)
+            }));
+        }
+        let mut copies = futures::stream::iter(copies).buffer_unordered(CONCURRENT_ARCHIVES);
         let (mut files, mut indexes) = (0, 0);
-        while let Some((index, copied)) = copies.next().await {
-            match copied {
-                Ok(count) => (files, indexes) = (files + count, indexes + 1),
-                Err(error) => say(&format!("cannot fetch index {index}: {}", chain(&error))),
+        while let Some(results) = copies.next().await {
+            for (attempt, copied) in results {
+                match copied {
+                    Ok(count) => (files, indexes) = (files + count, indexes + 1),
+                    Err(error) => {
+                        say(&format!("cannot fetch index {}: {}", attempt.index, chain(&error)))
+                    }
+                }
             }
         }
         say(&format!(
@@ -106,36 +118,43 @@ impl Fetch {
         self.output.clone().unwrap_or_else(|| format!("{}-{run}", self.name).into())
     }
 
+    /// Copies the files of some attempts of one run on one agent, and returns their number for each.
     async fn copy(
         &self,
         leader: &Leader,
-        (detail, attempt): (&RunDetail, &Attempt),
+        detail: &RunDetail,
+        attempts: &[&Attempt],
         number: u64,
-    ) -> anyhow::Result<u64> {
-        let ids = (detail.framework_id.as_deref().unwrap_or_default(), attempt.task_id.as_str());
-        let sandbox =
-            Download::open(&AgentTarget::on_agent(leader, ids, &attempt.agent_id), ids).await?;
-        let mut to = self.directory(number);
-        if detail.run.count > 1 {
-            to.push(attempt.index.to_string());
-        }
+    ) -> Vec<anyhow::Result<u64>> {
         // The mount point of an uploaded file is empty, and must not replace the original.
-        let mut skipped = vec!["stdout", "stderr"];
-        for container in detail.spec.iter().flat_map(|spec| &spec.template.containers) {
-            skipped.extend(container.mounts.iter().map(|mount| in_sandbox(&mount.path)));
+        let containers = detail.spec.iter().flat_map(|spec| &spec.template.containers);
+        let mut skipped: Vec<_> = containers
+            .flat_map(|it| &it.mounts)
+            .map(|mount| in_sandbox(&mount.path).to_owned())
+            .collect();
+        if let Some(path) = self.paths.iter().find(|path| skipped.contains(path)) {
+            return attempts
+                .iter()
+                .map(|_| Err(anyhow!("{path} was mounted, and is not in the sandbox")))
+                .collect();
         }
-        if self.paths.is_empty() {
-            return sandbox.copy("", &to, &skipped).await;
-        }
-        let mut count = 0;
-        for path in &self.paths {
-            ensure!(
-                !skipped[2..].contains(&path.as_str()),
-                "{path} was mounted, and is not in the sandbox"
-            );
-            count += sandbox.copy(path, &to, &skipped).await?;
-        }
-        Ok(count)
+        skipped.extend(["stdout", "stderr"].map(str::to_owned));
+        let paths = if self.paths.is_empty() { vec![String::new()] } else { self.paths.clone() };
+        let destination = |attempt: &&Attempt| {
+            let mut to = self.directory(number);
+            to.extend((detail.run.count > 1).then(|| attempt.index.to_string()));
+            to
+        };
+        let tasks: Vec<_> = attempts.iter().map(|attempt| attempt.task_id.as_str()).collect();
+        let framework = detail.framework_id.as_deref().unwrap_or_default();
+        Download { paths, skipped }
+            .copy(
+                leader,
+                (framework, &attempts[0].agent_id),
+                &tasks,
+                attempts.iter().map(destination).collect(),
+            )
+            .await
     }
 }
 

@@ -6,11 +6,13 @@ use std::process::ExitCode;
 use anyhow::ensure;
 use clap::Args;
 use routes::types::{Attempt, Run, RunDetail};
+use task_logs::api::Query;
+use tokio::time::Instant;
 
 use super::target::{find, read_progress, run_id, select, tasks};
 use super::wait::{OUTAGE_TIMEOUT, POLL_INTERVAL, result};
 use crate::client::Leader;
-use crate::verbs::logs::{Layout, LineFlags, Listed, Reader, TaskOutput};
+use crate::verbs::logs::{Layout, LineFlags, Listed, LogChanges, Reader, TaskOutput};
 
 /// Print the stdout and stderr of every attempt of a run
 ///
@@ -70,7 +72,8 @@ impl ShowLogs {
             return Box::pin(self.print_stored(leader, number)).await;
         }
         let (mut logs, mut printed) = (TaskOutput::new(self.tail, self.follow), Printed::default());
-        let mut followed = BTreeSet::new();
+        let (mut followed, mut changes) = (BTreeSet::new(), LogChanges::default());
+        let query = Query { workloads: vec![self.name.clone()], ..Query::default() };
         loop {
             let detail = read_progress(leader, &self.name, number).await?;
             let open =
@@ -87,7 +90,7 @@ impl ShowLogs {
                 let usual = if self.follow { result(&detail.run) } else { ExitCode::SUCCESS };
                 return Ok(logs.finish(printed.failure.unwrap_or(usual)));
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
+            changes.wait(leader, &query, Instant::now() + POLL_INTERVAL).await;
         }
     }
 
@@ -108,7 +111,7 @@ impl ShowLogs {
             if run.ended_at.is_some() {
                 return Ok(if code == ExitCode::SUCCESS { result(&run) } else { code });
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
+            reader.print_for(leader, POLL_INTERVAL).await?;
         }
     }
 

@@ -14,7 +14,7 @@ use task_usage::names::workload_of;
 use super::flags::LineFlags;
 use super::frameworks::{self, Output};
 use super::printer::Layout;
-use super::reader::{POLL_INTERVAL, Reader};
+use super::reader::Reader;
 use crate::client::{Leader, ServiceError};
 use crate::resolve::{unlisted, workload};
 use crate::verbs::connection::{Masters, block_on};
@@ -156,7 +156,7 @@ impl Logs {
         }
         let patient = leader.clone().with_retry_timeout(OUTAGE_TIMEOUT);
         loop {
-            tokio::time::sleep(POLL_INTERVAL).await;
+            reader.wait(leader).await;
             let _ = reader.print_all(&patient).await?;
         }
     }

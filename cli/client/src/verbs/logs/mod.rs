@@ -1,5 +1,6 @@
 //! `mesolith logs` and `log-shipping`, and the reader behind every command that prints the logs of tasks.
 
+mod changes;
 mod command;
 mod flags;
 mod frameworks;
@@ -11,6 +12,7 @@ mod shipping;
 mod tasks;
 mod unfinished;
 
+pub(super) use self::changes::LogChanges;
 pub(crate) use self::command::Logs;
 pub(super) use self::flags::LineFlags;
 pub(super) use self::printer::Layout;

@@ -8,7 +8,9 @@ use std::time::{Duration, UNIX_EPOCH};
 use task_logs::api::{Entry, Page, Query, TIME_MAX};
 use task_logs::filter::Tail;
 use task_usage::names::short_name;
+use tokio::time::Instant;
 
+use super::changes::LogChanges;
 use super::flags::LineFlags;
 use super::printer::{Layout, Printer};
 use super::sandboxes::{Listed, Sandboxes};
@@ -17,10 +19,13 @@ use crate::exit;
 use crate::say::say;
 
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// A follower reads a page this often without a signal, in case its master has vanished.
+const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 /// A read of many pages ends with the lines of this many microseconds after its start, however fast tasks write.
 const OVERRUN_US: u64 = 5_000_000;
 
 /// The position in the logs.
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct Reader {
     pub(crate) query: Query,
     /// Whether one of the workloads has had a task or a log.
@@ -37,6 +42,9 @@ pub(crate) struct Reader {
     pub(super) ignores_failures: bool,
     /// What was reported as missing.
     pub(super) gaps: BTreeSet<String>,
+    changes: LogChanges,
+    /// Whether the last page has named output for which no signal may come.
+    needs_polls: bool,
 }
 
 impl Reader {
@@ -52,6 +60,8 @@ impl Reader {
             hosts: BTreeMap::new(),
             ignores_failures: false,
             gaps: BTreeSet::new(),
+            changes: LogChanges::default(),
+            needs_polls: false,
         }
     }
 
@@ -59,9 +69,36 @@ impl Reader {
     pub(crate) async fn print_all(&mut self, leader: &Leader) -> anyhow::Result<ExitCode> {
         let page = self.print_stored(leader).await?;
         self.report_failures(&page);
+        self.needs_polls =
+            page.has_more || !page.failures.is_empty() || !page.unstored_tasks.is_empty();
         let ids = page.unstored_tasks.into_iter();
         let tasks = ids.map(|id| Listed { id, has_ended: false, agent: None }).collect();
         self.print_raw(leader, &page.framework_id, tasks).await
+    }
+
+    /// Waits until [`Self::print_all`] may have more to print.
+    pub(super) async fn wait(&mut self, leader: &Leader) {
+        let deadline =
+            Instant::now() + if self.needs_polls { POLL_INTERVAL } else { IDLE_INTERVAL };
+        self.changes.wait(leader, &self.query, deadline).await;
+    }
+
+    /// Prints stored lines as they are written, for a caller that lists its tasks again after `duration`.
+    pub(crate) async fn print_for(
+        &mut self,
+        leader: &Leader,
+        duration: Duration,
+    ) -> anyhow::Result<()> {
+        let deadline = Instant::now() + duration;
+        while self.query.cursor.is_some()
+            && !self.query.workloads.is_empty()
+            && self.changes.wait(leader, &self.query, deadline).await
+        {
+            let page = Box::pin(self.print_stored(leader)).await?;
+            self.report_failures(&page);
+        }
+        tokio::time::sleep_until(deadline).await;
+        Ok(())
     }
 
     /// Prints the new lines of these tasks.

@@ -27,6 +27,8 @@ pub(super) struct Sandboxes {
     opened: BTreeMap<String, Option<Sandbox>>,
     /// A task that the caller has already resolved.
     pub(super) resolved: Option<Task>,
+    /// Sandboxes that need no request, until their tasks are opened.
+    pub(super) loaded: BTreeMap<String, Sandbox>,
     /// Applies only to the first call.
     tail: Option<u64>,
     /// The tails of the tasks whose first read has failed.
@@ -67,6 +69,9 @@ impl Sandboxes {
             let (entry, ids) =
                 (self.opened.entry(id.clone()).or_default(), (framework, id.as_str()));
             if entry.is_none() {
+                *entry = self.loaded.remove(id);
+            }
+            if entry.is_none() {
                 let is_same = |task: &&Task| {
                     task.framework_id.value == framework && task.task_id.value == *id
                 };
@@ -93,6 +98,13 @@ impl Sandboxes {
     /// Removes an opened task, and returns its sandbox.
     pub(super) fn take(&mut self, id: &str) -> Option<Sandbox> {
         self.opened.remove(id).flatten()
+    }
+
+    /// Removes an opened task of which nothing was copied, until it is opened again.
+    pub(super) fn put_aside(&mut self, id: &str) {
+        if let Some(sandbox) = self.take(id).filter(Sandbox::is_loaded) {
+            self.loaded.insert(id.to_owned(), sandbox);
+        }
     }
 
     /// Returns whether an opened task has no sandbox any more.

@@ -3,7 +3,7 @@
 //! A terminal receives the stored lines, which keep the order of stdout and stderr. A pipe or file receives the
 //! sandbox's bytes, because the store has only lines of text. Each source stands in where the other lacks a task.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ use super::printer::Layout;
 use super::reader::{POLL_INTERVAL, Reader};
 use super::sandboxes::Listed;
 use super::unfinished::Unfinished;
-use crate::client::{Leader, OutputError, RouteError};
+use crate::client::{Leader, OutputError, RouteError, Sandbox};
 use crate::exit;
 use crate::say::{chain, say};
 
@@ -98,13 +98,26 @@ impl TaskOutput {
         &mut self,
         leader: &Leader,
         framework: &str,
-        tasks: &[Listed],
+        all: &[Listed],
         tail: Option<u64>,
     ) -> anyhow::Result<ExitCode> {
-        let mut result = ExitCode::SUCCESS;
+        let (mut result, mut loaded) = (ExitCode::SUCCESS, BTreeMap::new());
         // A pipe receives the tasks in their order, whichever source each has.
-        for tasks in tasks.chunks(if io::stdout().is_terminal() { QUERY_TASKS_MAX } else { 1 }) {
+        let step = if io::stdout().is_terminal() { QUERY_TASKS_MAX } else { 1 };
+        for (start, tasks) in (0..).step_by(step).zip(all.chunks(step)) {
+            if start % QUERY_TASKS_MAX == 0 {
+                let ended = all[start..].iter().take(QUERY_TASKS_MAX).filter(|task| task.has_ended);
+                let located: Vec<_> = ended
+                    .filter_map(|task| Some((task.agent.as_deref()?, task.id.as_str())))
+                    .collect();
+                loaded = Box::pin(Sandbox::load(leader, framework, &located)).await;
+            }
             let mut output = Self::new(tail, false);
+            output
+                .reader
+                .sandboxes
+                .loaded
+                .extend(tasks.iter().filter_map(|task| loaded.remove_entry(&task.id)));
             output.reader.sandboxes.defers_failures = self.reader.follows;
             std::mem::swap(&mut output.outages, &mut self.outages);
             let code = Box::pin(output.print_patiently(leader, framework, tasks)).await?;
@@ -214,7 +227,7 @@ impl TaskOutput {
             if self.reader.sandboxes.has_unstored_output(&id).await {
                 self.reader.is_raw.insert(id, true);
             } else {
-                self.reader.sandboxes.take(&id);
+                self.reader.sandboxes.put_aside(&id);
             }
         }
         Ok(())

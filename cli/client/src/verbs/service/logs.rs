@@ -94,7 +94,7 @@ impl Logs {
                 }
                 return Ok(code);
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
+            reader.print_for(leader, POLL_INTERVAL).await?;
         }
     }
 

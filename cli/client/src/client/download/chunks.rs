@@ -1,8 +1,6 @@
-//! Copies files and directories from a task's sandbox. It creates only regular files and directories.
+//! Copies files and directories with `LIST_FILES` and `READ_FILE`, which are all that a Mesos agent has.
 
-use std::fs::{self, Permissions};
 use std::io::Write;
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
@@ -10,13 +8,13 @@ use futures::{StreamExt, TryStreamExt};
 use protocol::v1::FileInfo;
 use task_usage::TOMBSTONE;
 
-use super::relay::{AgentRoute, AgentTarget};
-use super::sandbox_location::{Location, OutputError, list_files, read_file};
+use super::{CAUSE_BYTES_MAX, draft_of};
+use crate::client::relay::{AgentRoute, AgentTarget};
+use crate::client::sandbox_location::{Location, OutputError, list_files, read_file};
 use crate::say::say;
 
 /// Agents return at most this much per read.
 const CHUNK_BYTES: u64 = 64 << 10;
-const CAUSE_BYTES_MAX: u64 = 512;
 const CONCURRENT_READS: usize = 4;
 /// Agents truncate a listing at this many entries, or at 16 MiB of paths.
 const LISTED_MAX: usize = 100_000;
@@ -31,14 +29,14 @@ const REGULAR: u32 = 0o100_000;
 const SYMLINK: u32 = 0o120_000;
 
 /// The sandbox of a command task.
-pub(crate) struct Download {
+pub(super) struct ChunkedDownload {
     agent: AgentRoute,
     directory: String,
 }
 
-impl Download {
+impl ChunkedDownload {
     /// Finds the sandbox of the task with these framework and task ids.
-    pub(crate) async fn open(target: &AgentTarget, ids: (&str, &str)) -> anyhow::Result<Self> {
+    pub(super) async fn open(target: &AgentTarget, ids: (&str, &str)) -> anyhow::Result<Self> {
         let agent = target.reach("access=logs").await?;
         let found = Location::new(ids, None).find(&agent).await?;
         let directory = found.ok_or_else(|| OutputError::Missing(agent.agent.clone()))?;
@@ -53,7 +51,7 @@ impl Download {
 
     /// Copies a relative path to the same path below `to`, and returns the number of files. The empty path is the whole
     /// sandbox. Files inside it that are `skipped` are left out.
-    pub(crate) async fn copy(
+    pub(super) async fn copy(
         &self,
         path: &str,
         to: &Path,
@@ -120,10 +118,7 @@ impl Download {
 
     /// Replaces `local` only with a complete copy.
     async fn copy_file(&self, (name, info): (&str, &FileInfo), local: &Path) -> anyhow::Result<()> {
-        let parent = local.parent().unwrap_or(local);
-        fs::create_dir_all(parent)?;
-        let mode = Permissions::from_mode(0o666 | (info.mode() & 0o111));
-        let mut draft = tempfile::Builder::new().permissions(mode).tempfile_in(parent)?;
+        let mut draft = draft_of(local, info.mode())?;
         let reads = (0..info.size().div_ceil(CHUNK_BYTES)).map(|number| {
             read_file(
                 &self.agent,
