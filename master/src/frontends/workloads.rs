@@ -10,7 +10,7 @@ use scheduler_api::{Api, Context, Error, Request, Upload};
 
 use super::{compose, marathon, webhook_urls};
 use crate::frontends::http::body::{self, ApiError, Body};
-use crate::frontends::http::{caller, change, leader, route};
+use crate::frontends::http::{caller, change, leader, long_poll, route};
 use crate::frontends::ui::proxy;
 use crate::quorum::leadership::LeaderStatus;
 use crate::service::backups::conflicts::all_kept;
@@ -22,6 +22,7 @@ use crate::service::secrets;
 const TEXT: &str = "text/plain; charset=utf-8";
 const NO_LEADER: &str = "No leader is available; retry later";
 const RELAYED_HEADERS: &[&str] = &[
+    "etag",
     "location",
     marathon::LEADER_HEADER,
     "marathon-deployment-id",
@@ -123,7 +124,10 @@ async fn serve(
         return Ok(respond(result.unwrap_or_else(Into::into)));
     }
     if parts.method == Method::GET || parts.method == Method::HEAD {
-        return read(master, (api, request), permissions).await;
+        let render = || read(master, (api, request.clone()), caller::permissions(master, parts));
+        return long_poll::serve(master, parts, shows_progress(&request), render)
+            .await
+            .map(respond);
     }
     let (resolved_api, mut resolved) = api.resolve(request.clone());
     let names_copy = resolved.segments().first() == Some(&"copies");
@@ -167,24 +171,27 @@ async fn serve(
     }
 }
 
-/// Serves a GET, with what only the leader knows.
+fn shows_progress(request: &Request) -> bool {
+    matches!(request.segments().first(), Some(&("operations" | "drains")))
+}
+
+/// Renders a GET, with what only the leader knows.
 async fn read(
     master: &Arc<Master>,
     (api, request): (Api, Request),
     permissions: crate::auth::Permissions,
-) -> Result<Response<Body>, ApiError> {
+) -> Result<scheduler_api::Response, ApiError> {
     leader::confirm(master).await?;
     let render = move |master: &Master, snapshot: &Snapshot| {
         let (failing, context) = (failing_requests(master), snapshot.context(master, &permissions));
-        let is_operation = matches!(request.segments().first(), Some(&("operations" | "drains")));
-        let progress = is_operation.then(|| master.feed.assignments().progress.clone());
+        let progress = shows_progress(&request).then(|| master.feed.assignments().progress.clone());
         scheduler_api::read(
             Context { failing_requests: Some(&failing), progress: progress.as_ref(), ..context },
             api,
             request,
         )
     };
-    builtin::read(master, render).await.map(respond).ok_or_else(no_leader)
+    builtin::read(master, render).await.ok_or_else(no_leader)
 }
 
 pub(super) fn respond(response: scheduler_api::Response) -> Response<Body> {

@@ -2,9 +2,10 @@
 
 import json
 import random
+from concurrent.futures import ThreadPoolExecutor
 
 from daemons import wait
-from tenants.site import Site, site_of, template
+from tenants.site import Caller, Site, site_of, template
 
 # Docker's default capabilities without NET_RAW and MKNOD.
 CAPABILITIES = "00000000a00405fb"
@@ -105,6 +106,25 @@ def administrators(site: Site) -> None:
     site.guest.run("namespace", "list", status=1)
 
 
+def waiting_reads(site: Site) -> None:
+    """A read waits for a change of its own response, and the loss of a membership is one."""
+
+    def read(limit: str, tag: str = "") -> tuple[int, str, str]:
+        headers = {"Mesolith-Wait": limit, "If-None-Match": tag}
+        with Caller(site, "bob", site.bob.token).open("GET", "/api/workloads/jobs?prefix=blog.hello", **headers) as response:
+            return response.status, response.getheader("ETag"), response.read().decode()
+
+    status, tag, text = read("10secs")
+    assert status == 200 and "blog.hello" in text, text
+    assert read("1ms", tag) == (304, tag, "")
+    with ThreadPoolExecutor(1) as pool:
+        waiting = pool.submit(wait, "another response", lambda: (it := read("10secs", tag))[0] != 304 and it)
+        site.admin.run("namespace", "create", "unrelated")
+        assert not waiting.done()
+        site.admin.run("namespace", "revoke", "blog", "bob")
+        assert "blog.hello" not in waiting.result()[2]
+
+
 def run(mesolith: str, rng: random.Random) -> None:
     with site_of(mesolith, hosts=1) as site:
         assert site.bob.run("job", "run", "blog.hello", "--image", "plain", "--", "echo hello").stdout.strip() == "hello"
@@ -116,3 +136,4 @@ def run(mesolith: str, rng: random.Random) -> None:
         existing_group(site)
         former_team(site)
         administrators(site)
+        waiting_reads(site)

@@ -53,9 +53,12 @@ impl Client<'_> {
         }
         let permissions = self.permissions.clone();
         let permit = self.master.builtin.translations.enter(&permissions).await?;
+        // The server drops this future when the client disconnects.
+        let connected = Arc::new(());
+        let client = Arc::downgrade(&connected);
         let translation =
             builtin::read_with(self.master, permit.clone(), move |master, snapshot| {
-                Translated::of(master, snapshot.context(master, &permissions), &body)
+                Translated::of(master, snapshot.context(master, &permissions), &body, client)
             });
         let project = translation.await.ok_or_else(shutting_down)??;
         // The file can select nothing, for example through its profiles.

@@ -1,6 +1,7 @@
 //! Translates a pasted Compose file to what the typed API takes. It reads no file and no variable of the master.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Weak;
 
 use bytes::Bytes;
 use compose::{
@@ -208,13 +209,19 @@ fn obsolete(
 }
 
 impl Translated {
-    pub(super) fn of(master: &Master, context: Context<'_>, body: &[u8]) -> Result<Self, Error> {
+    pub(super) fn of(
+        master: &Master,
+        context: Context<'_>,
+        body: &[u8],
+        client: Weak<()>,
+    ) -> Result<Self, Error> {
         scheduler_api::authorize_any_change(context)?;
         let pasted = parse(body)?;
         let base = Base::of(master, context, &pasted)?;
         let (project, base) = (load(&pasted, base.as_ref())?, base.as_ref());
         let names = Names::new(pasted.namespace.as_deref(), &project.name);
         let mut target = Target {
+            client: Some(client),
             namespace: pasted.namespace,
             existing: existing(context, &names),
             is_lenient: base.is_some_and(|base| base.is_lenient),
