@@ -3,7 +3,7 @@
 use std::str::FromStr;
 
 use event_log::Unknown;
-use routes::types::{Job, Service, ServiceSummary};
+use routes::types::{Job, JobSummary, Jobs, Service, ServiceSummary, Services};
 use task_logs::api::Query;
 
 use super::unlisted;
@@ -61,6 +61,31 @@ impl ServiceId {
         let near = event_log::near(&self.0, all.services.iter().map(|it| it.id.as_str()));
         Err(unlisted::unknown(leader, "service", &self.0, near).await.into())
     }
+}
+
+/// Lists at least the services whose id starts with `prefix`. A caching client gets their details in the same response.
+pub(crate) async fn list_services(
+    leader: &Leader,
+    prefix: &str,
+) -> anyhow::Result<Vec<ServiceSummary>> {
+    let Services { services, details } = leader
+        .call(routes::SERVICES.query("prefix", &prefix).query("details", &leader.is_caching()))
+        .await?;
+    for service in &details {
+        leader.preload(&routes::SERVICE.at(&service.summary.id), service);
+    }
+    Ok(services)
+}
+
+/// Like [`list_services`], for jobs.
+pub(crate) async fn list_jobs(leader: &Leader, prefix: &str) -> anyhow::Result<Vec<JobSummary>> {
+    let Jobs { jobs, details } = leader
+        .call(routes::JOBS.query("prefix", &prefix).query("details", &leader.is_caching()))
+        .await?;
+    for job in &details {
+        leader.preload(&routes::JOB.at(&job.summary.name).query("brief", &false), job);
+    }
+    Ok(jobs)
 }
 
 /// Reads a job's details, if it exists.

@@ -76,15 +76,17 @@ impl Row for AgentRow {
 impl AgentList {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let leader = self.listing.leader();
-        let response = block_on(async { Ok(leader.operate(Type::GetAgents).await?) })
-            .context("cannot list agents")?;
+        let has_lost = self.all || !self.listing.json.is_set;
+        let lost =
+            async { Ok(if has_lost { unreachable_agents(&leader).await } else { Vec::new() }) };
+        let (response, mut lost) = block_on(async {
+            Ok(tokio::try_join!(Box::pin(leader.operate(Type::GetAgents)), Box::pin(lost))?)
+        })
+        .context("cannot list agents")?;
         let mut rows: Vec<AgentRow> =
             with_states(response.get_agents.unwrap_or_default()).map(row).collect();
-        if self.all || !self.listing.json.is_set {
-            let mut lost = block_on(async { Ok(unreachable_agents(&leader).await) })?;
-            lost.retain(|it| rows.iter().all(|row| row.agent_id != it.agent_id));
-            rows.extend(lost.into_iter().map(AgentRow::from));
-        }
+        lost.retain(|it| rows.iter().all(|row| row.agent_id != it.agent_id));
+        rows.extend(lost.into_iter().map(AgentRow::from));
         table::print(&rows, self.listing.json.is_set).context("cannot print agents")?;
         Ok(ExitCode::SUCCESS)
     }

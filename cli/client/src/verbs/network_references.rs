@@ -6,6 +6,7 @@ use scheduler_core::template::Template;
 use serde::Serialize;
 
 use crate::client::{Leader, ServiceError};
+use crate::resolve::workload::{list_jobs, list_services};
 use crate::table::Row;
 
 /// A service or job whose definition names a service of another group.
@@ -40,13 +41,16 @@ impl Row for Reference {
 /// Reads the visible definitions that are on the cluster network.
 async fn templates(leader: &Leader) -> anyhow::Result<BTreeMap<String, Template>> {
     let mut all = BTreeMap::new();
-    for service in leader.call(routes::SERVICES).await?.services {
+    let leader = &leader.caching();
+    let (services, jobs) =
+        tokio::try_join!(Box::pin(list_services(leader, "")), Box::pin(list_jobs(leader, "")))?;
+    for service in services {
         match leader.call(routes::SERVICE.at(&service.id)).await {
             Err(error) if ServiceError::is_not_found(&error) => {}
             found => all.extend([(service.id, found?.template)]),
         }
     }
-    for job in leader.call(routes::JOBS).await?.jobs {
+    for job in jobs {
         all.extend(
             super::job::find_if_any(leader, &job.name)
                 .await?

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use clap::Args;
+use futures::{StreamExt, stream};
 use protocol::v1::Task;
 use routes::types::InstanceState;
 use serde::Serialize;
@@ -13,7 +14,7 @@ use task_tools::Tool;
 use task_tools::processes::Listed;
 
 use super::checkout;
-use super::inspect::details;
+use super::inspect::{CONCURRENT_READS_MAX, details};
 use super::project::ProjectFlags;
 use crate::client::{AgentTarget, Leader};
 use crate::exit;
@@ -220,9 +221,13 @@ impl Top {
         flags: &ProjectFlags,
     ) -> anyhow::Result<ExitCode> {
         let (mut lines, mut code) = (Vec::new(), ExitCode::SUCCESS);
-        for replica in running(leader, flags, &self.services).await? {
+        let replicas = running(leader, flags, &self.services).await?;
+        let listings = stream::iter(&replicas)
+            .map(|replica| async move { (replica, Box::pin(replica.processes(leader)).await) });
+        for (replica, listing) in listings.buffered(CONCURRENT_READS_MAX).collect::<Vec<_>>().await
+        {
             let (service, index) = (&replica.service, replica.number);
-            match replica.processes(leader).await {
+            match listing {
                 Ok(all) => lines.extend(all.into_iter().map(|process| Line {
                     service: service.clone(),
                     index,

@@ -5,9 +5,9 @@ use routes::types::{Volume, VolumeState, Volumes};
 use scheduler_core::template::VolumeKind;
 use task_launch::stored;
 
-use super::project::list_services;
 use crate::client::{Leader, ServiceError};
 use crate::plain::plain;
+use crate::resolve::workload::list_services;
 use crate::say::say;
 
 /// Warns of the local edits that the volumes of these services have not received. Returns whether a container lacks

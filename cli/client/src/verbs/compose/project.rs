@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use anyhow::{Context, ensure};
 use clap::Args;
 use compose::{Diagnostic, Names, Options, Project};
-use routes::types::{JobSummary, Jobs, ServiceState, ServiceSummary, Services};
+use routes::types::{JobSummary, ServiceState, ServiceSummary};
 
 use crate::client::Leader;
+use crate::resolve::workload::{list_jobs, list_services};
 use crate::say::say;
 
 #[derive(Debug, Args)]
@@ -127,31 +128,6 @@ impl ProjectFlags {
 /// Returns the start of the names of a group's jobs.
 pub(super) fn job_prefix(group: &str) -> String {
     format!("{}.", group.trim_start_matches('/').replace('/', "."))
-}
-
-/// Lists at least the services whose id starts with `prefix`. A caching client gets their details in the same response.
-pub(super) async fn list_services(
-    leader: &Leader,
-    prefix: &str,
-) -> anyhow::Result<Vec<ServiceSummary>> {
-    let Services { services, details } = leader
-        .call(routes::SERVICES.query("prefix", &prefix).query("details", &leader.is_caching()))
-        .await?;
-    for service in &details {
-        leader.preload(&routes::SERVICE.at(&service.summary.id), service);
-    }
-    Ok(services)
-}
-
-/// Like [`list_services`], for jobs.
-pub(super) async fn list_jobs(leader: &Leader, prefix: &str) -> anyhow::Result<Vec<JobSummary>> {
-    let Jobs { jobs, details } = leader
-        .call(routes::JOBS.query("prefix", &prefix).query("details", &leader.is_caching()))
-        .await?;
-    for job in &details {
-        leader.preload(&routes::JOB.at(&job.summary.name).query("brief", &false), job);
-    }
-    Ok(jobs)
 }
 
 impl Deployed {

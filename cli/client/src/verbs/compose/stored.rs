@@ -9,6 +9,7 @@ use super::project;
 use super::records::{IMAGES, job_prefix};
 use super::stack::delete_job_if_any;
 use crate::client::Leader;
+use crate::resolve::workload::list_jobs;
 use crate::verbs::job;
 
 /// The part of a job's name after the project, if the job has the hosts of a service.
@@ -30,7 +31,7 @@ impl<'a> RecordJobs<'a> {
     ) -> anyhow::Result<Self> {
         let [of_images, of_homes] = [IMAGES, HOMES].map(|kind| job_prefix(group, kind));
         let (mut jobs, mut pulls) = (Vec::new(), Vec::new());
-        for listed in project::list_jobs(leader, &project::job_prefix(group)).await? {
+        for listed in list_jobs(leader, &project::job_prefix(group)).await? {
             if listed.name.starts_with(&of_images) || listed.name.starts_with(&of_homes) {
                 jobs.extend(job::find_if_any(leader, &listed.name).await?);
             }
