@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from daemons import wait
-from tenants import framework_views, samples
+from tenants import framework_slots, framework_views, samples
 from tenants.framework import PATH, Framework, Message, scalar, task
 from tenants.site import Caller, Site, site_of, template
 
@@ -156,6 +156,7 @@ def run(mesolith: str, rng: random.Random) -> None:
         containers(site, zebra, blog, services)
         foreign_calls(site, zebra, blog)
         group(zebra)
+        framework_slots.check(site, zebra)
         volume(site, zebra)
         host_user(site, services)
         framework_views.check_end(site, zebra, blog)
