@@ -253,6 +253,8 @@ proptest! {
                 world.run(&Step::Discarded(0));
             }
         }
+        // Idle slots expire.
+        world.run(&Step::Wait);
         world.end_client_containers();
         prop_assert_eq!(replay(&world.log), world.state.clone(), "replay reproduces the state");
         prop_assert!(world.state.tasks.is_empty() && world.state.executors.is_empty());
