@@ -285,7 +285,7 @@ class Framework:
                     callbacks.offers(offers.copy())
                     for offer in offers:
                         self._send(*offer._answer())
-                    if (shortage := offers[-1]._shortage) and not self.active():
+                    if (shortage := offers[-1]._shortage) and not self._tasks.has_active():
                         self._warn(f"nothing runs: {shortage}, which the namespace's quota may limit")
             case "UPDATE":
                 info = body["status"]

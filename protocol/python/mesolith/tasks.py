@@ -122,6 +122,10 @@ class Tasks:
         # The copy is atomic, so other threads can call this.
         return [it for it in self.latest.copy().values() if not it.state.is_terminal]
 
+    def has_active(self) -> bool:
+        """Returns whether any task has not ended. It runs for most offers, so it starts with the latest launches."""
+        return any(not it.state.is_terminal for it in reversed(self.latest.values()))
+
     def find(self, task_id: str) -> Status | None:
         """Returns the status of a task, unless a later launch has replaced it."""
         status = self.latest.get(self._launches[task_id][0]) if task_id in self._launches else None
