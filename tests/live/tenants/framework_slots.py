@@ -16,7 +16,7 @@ IS_CLEAN = [
     "test ! -e /left -a ! -e /dev/left -a ! -e /dev/shm/left -a ! -e $MESOS_SANDBOX/left",
     "! grep left /etc/hosts /etc/hostname /etc/resolv.conf",
     'test "$(cat /etc/hostname)" = "$(hostname)"',
-    'test "$(grep -c "^$(hostname -i) " /etc/hosts)" = 1',
+    'test "$(grep -v localhost /etc/hosts | cut -d" " -f2)" = "$(hostname)"',
     "grep -q 'Seccomp:.2' /proc/self/status",
     "! unshare -U true",
     # Its own cgroups are mounted: those of a predecessor would have no process.
@@ -75,7 +75,9 @@ def check_long_successor(site: Site, framework: Framework) -> None:
         framework.launch(server)
         name, is_successor = server["name"], framework.address(server["name"]) == address
         if is_successor:
-            address_of(framework, short(f'until n=$(wget -qO- http://{address}/) && wget -qO- "http://$n/"; do sleep 0.2; done'))
+            # The C library reads a host name without letters as an address.
+            by_name = 'case $n in *[a-f]*) wget -qO- "http://$n/";; esac'
+            address_of(framework, short(f"until n=$(wget -qO- http://{address}/) && {by_name}; do sleep 0.2; done"))
             site.ann.run("task", "exec", name, "cat", "/tmp/index.html")
             assert "earlier" not in wait("the log", lambda name=name: site.ann.run("logs", name).stdout)
         framework.send("KILL", {"task_id": server["task_id"]})
