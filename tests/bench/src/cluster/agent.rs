@@ -92,6 +92,7 @@ fn hello(number: u32, resources: &str) -> Hello {
             ..AgentInfo::default()
         }),
         agent_version: "0.1.0".to_owned(),
+        ip: "127.0.0.1".to_owned(),
         tells_stops: true,
         ..Hello::default()
     }
