@@ -9,6 +9,7 @@ import signal
 import socket
 import subprocess
 import threading
+import urllib.request
 from pathlib import Path
 from unittest import mock
 
@@ -74,8 +75,36 @@ def run(mesolith: str, rng: random.Random) -> None:
         shipping = check_syslog, check_broken_connection, check_otlp
         for check in check_instances, check_history, check_job_order, check_bad_input, check_requests, *shipping:
             check(operator)
-        cluster.kill("agent-2")
-        assert "cannot read the logs on" in operator.run("logs", "shop", status=INCOMPLETE).stderr
+        check_changes(operator)
+        check_lost_hosts(operator)
+
+
+def check_changes(operator: Operator) -> None:
+    """A follower's stream signals a new line."""
+    gate = operator.directory / "second-line"
+    operator.serve("quiet", f"echo first; until test -e {gate}; do sleep 0.1; done; echo second; {IDLE}")
+    wait("the first line", lambda: operator.texts("quiet") == ["first"])
+    request = urllib.request.Request(f"http://{operator.cluster.addresses()[0]}/api/logs/changes", b'{"workloads": ["/quiet"]}')
+    with urllib.request.urlopen(request, timeout=60) as stream:
+        # The master and the agent each signal their start, and may be merged.
+        assert stream.read(1) == b"\n"
+        gate.touch()
+        while operator.texts("quiet") != ["first", "second"]:
+            assert stream.read(1) == b"\n", "the stream has ended without a signal"
+
+
+def check_lost_hosts(operator: Operator) -> None:
+    """A read asks the host of a task that the master has pruned, and no other."""
+    operator.run("job", "run", "solo", "--", "echo alone")
+    operator.run("job", "remove", "solo")
+    for _ in range(3):
+        operator.run("job", "run", "later", "--", "true")
+    own, other = sorted(("agent-1", "agent-2"), key=lambda name: not any((operator.directory / name).rglob("solo.output")))
+    operator.cluster.kill(other)
+    assert operator.texts("solo") == ["alone"]
+    assert "cannot read the logs on" in operator.run("logs", "shop", "--requests", status=INCOMPLETE).stderr
+    operator.cluster.kill(own)
+    assert "cannot read the logs on" in operator.run("logs", "solo", status=INCOMPLETE).stderr
 
 
 def check_instances(operator: Operator) -> None:

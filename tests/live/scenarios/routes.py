@@ -172,7 +172,7 @@ def try_route(site: Site, agent: Caller, row: list[str], values: dict[str, str],
     access, method, path, body = (string.Template(it).substitute(values) for it in row)
     words = [PRIVATE, "zebra", *(values[it] for it in ("deployment", "container"))]
     hidden = [it for it in words if it not in path + body]
-    is_endless = path in ("/v2/events", "/events") or '"SUBSCRIBE"' in body
+    is_endless = path in ("/v2/events", "/events", "/api/logs/changes") or '"SUBSCRIBE"' in body
     # The host's certificate is a master's, which an agent serves.
     nodes = [site.node] if port == MASTER_PORT else []
     for caller in (site.anonymous, site.guest, *nodes, agent, site.bob, site.vic, site.ann):
@@ -216,7 +216,7 @@ def identity_of(site: Site) -> Caller:
 def try_identity(identity: Caller, row: list[str], values: dict[str, str], port: int) -> Iterator[str]:
     """Sends one sample with an identity of `zebra`, which neither reads nor changes its services, and yields what is wrong."""
     access, method, path, body = (string.Template(it).substitute(values) for it in row)
-    is_endless = path in ("/v2/events", "/events") or '"SUBSCRIBE"' in body
+    is_endless = path in ("/v2/events", "/events", "/api/logs/changes") or '"SUBSCRIBE"' in body
     status, text = identity.send(method, path, body or None, port, is_endless)
     is_read = access in ("member", "user") and (method == "GET" or path == "/api/v1")
     is_unknown = status == 400 and "scheduler/" in path and "does not exist" in text

@@ -93,8 +93,14 @@ def results(site: Site) -> None:
     wait("the removal of the sandboxes", lambda: [path.name for path in executors.iterdir()] == [heavy["taskId"]])
     usage = site.ann.workloads("GET", "namespaces/zebra")["jobUsage"]
     assert usage["attempts"] == 4 and abs(usage["cpuSeconds"] - seconds) < 1e-5, usage
-    job(site, "links", "--", "echo >file; for n in $(seq 300); do ln -s file $n; done")
-    assert "too many entries" in site.ann.run("job", "fetch", "zebra.links", "-o", site.directory / "links", status=1).stderr
+    script = "seq 200000 > big; chmod 700 big; echo >file; for n in $(seq 300); do ln -s file $n; done; mkfifo fifo; ln -s /etc etc"
+    job(site, "links", "--", f"{script}; ln -s ../../../{heavy['taskId']}/runs/latest peer")
+    fetched = site.ann.run("job", "fetch", "zebra.links", "-o", site.directory / "links").stderr
+    assert "copied 302 files" in fetched and all(f"skipping {name}," in fetched for name in ("fifo", "etc", "peer")), fetched
+    big = site.directory / "links/big"
+    assert big.read_text().split() == [str(number + 1) for number in range(200000)] and big.stat().st_mode & 0o100
+    job(site, "loop", "--", "ln -s . self")
+    assert "loop of symlinks" in site.ann.run("job", "fetch", "zebra.loop", "-o", output, status=1).stderr
     assert job(site, "inner", f"--file=a b/file={values}", "--workdir", "a b", "--", "ls").stdout == "file\n"
 
 

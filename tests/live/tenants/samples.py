@@ -282,6 +282,7 @@ operator GET    /api/tasks/$framework/$task?access=exec
 viewer   POST   /api/tasks/$framework/$task/agent {"type": "READ_FILE", "read_file": {"path": "stdout", "offset": 0}}
 operator POST   /api/tasks/$framework/$task/agent {"type": "READ_FILE", "read_file": {"path": "data/rows", "offset": 0}}
 operator POST   /api/tasks/$framework/$task/agent $session
+viewer   POST   /api/tasks/$framework/$task/archive {"selection": {"paths": ["stdout"]}}
 operator POST   /api/tasks/$framework/$task/port-forward?port=80
 operator GET    /api/volumes/$agent?role=zebra&id=$volume
 operator GET    /api/volumes/$agent/export?role=zebra&id=$volume&live=true
@@ -312,6 +313,7 @@ viewer   GET    /api/network/explain?from=zebra/web&to=pod
 admin    PUT    /api/network {}
 viewer   POST   /api/logs {"workloads": ["/zebra/web"]}
 member   POST   /api/logs {"workloads": ["/", "*"]}
+viewer   POST   /api/logs/changes {"workloads": ["/zebra/web"]}
 admin    GET    /api/logs/shipping
 admin    PUT    /api/logs/shipping {"url": "none"}
 admin    DELETE /api/logs/shipping
@@ -428,6 +430,7 @@ admin    GET    /logging/toggle?level=1&duration=1mins
 admin    GET    /images/blobs
 admin    GET    /images/blobs/zebra/sha256:$digest
 admin    GET    /files/debug
+admin    POST   /files/archive {"sandboxes": [], "selection": {}}
 admin    GET    /files/browse?path=/frameworks/$framework/executors/$task/runs/latest
 admin    GET    /files/read?path=/frameworks/$framework/executors/$task/runs/latest/stdout&offset=0
 admin    GET    /files/download?path=/frameworks/$framework/executors/$task/runs/latest/stdout
@@ -438,6 +441,7 @@ admin    POST   /volumes/keep?role=zebra&id=$volume&file=absent
 admin    POST   /volumes/lease
 admin    POST   /volumes/source?volume=0&step=begin
 admin    POST   /logs {"query": {"workloads": ["/"]}}
+admin    POST   /logs/changes {"query": {"workloads": ["/"]}}
 admin    POST   /port-forward?port=80
 admin    POST   /api/v1 {"type": "GET_STATE"}
 admin    POST   /api/v1 $session
