@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { after, before, test } from "node:test";
-import { Cluster, until } from "./cluster.js";
+import { Cluster, SECRET, until } from "./cluster.js";
 import { DESKTOP, launch, visit } from "./page.js";
 
 const FILE = `services:
@@ -69,6 +69,36 @@ test("a project with only a scheduled job is listed and removed as an applicatio
   await see("nightly.sum", "table");
   await change("Remove application", {});
   await until(async () => !(await read("jobs")).jobs.length);
+});
+
+test("the form of a service takes the values of the CLI's flags, and keeps them as a definition", async (context) => {
+  const { page, see, button, review, confirm } = await visit(browser, "ops", DESKTOP, []);
+  context.after(() => page.close());
+  await page.goto(`http://${cluster.masters[0]}/#/create/service`);
+  await review({ id: "form", image: "a", ports: "80", routes: "Shop.test/api/", healthChecks: "up", mounts: "/data", size: "1G" });
+  await button("Back").click();
+  await button("Edit or paste a definition").click();
+  await page.locator("[name=definition]").waitFor();
+  await page.getByRole("link", { name: "Queue" }).click();
+  await see("Your unsaved input returns");
+  await page.goBack();
+  await review({});
+  await confirm();
+  const { routes, volumes, containers } = (await read("services/form")).template;
+  const found = [routes[0].host, routes[0].path, volumes[0].size, containers[0].healthChecks[0].probe.http.path];
+  assert.deepEqual(found, ["shop.test", "/api", 1024, "/up"]);
+});
+
+test("a typed time is local, like those that the pages show", async (context) => {
+  const page = await browser.newPage({ httpCredentials: { username: "ops", password: SECRET }, timezoneId: "Asia/Kolkata" });
+  context.after(() => page.close());
+  await page.goto(`http://${cluster.masters[0]}/#/agents`);
+  const text = new Date((await read("services/shop/web")).version).toLocaleString("sv-SE", { timeZone: "Asia/Kolkata" });
+  await page.locator(".moment").fill(text);
+  await page.locator(".moment").press("Enter");
+  await page.getByText("Viewing the past").waitFor();
+  assert.equal(await page.locator(".moment").inputValue(), text);
+  assert.match(page.url(), /%2B05:30$/);
 });
 
 test("a plan is not applied once the project has changed", async () => {

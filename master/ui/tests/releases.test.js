@@ -222,6 +222,8 @@ test("a viewer gets no buttons", async () => {
 });
 
 test("an open edit survives its master, and the pages stay readable without a leader", async () => {
+  // The earlier tests have left drafts, which would hold the page too.
+  await page.reload();
   await open("/services/shop/web?edit=1");
   await page.locator("[name=definition]").fill("unsaved");
   await cluster.kill(origin);

@@ -6,7 +6,8 @@ import { Scheduler } from "./scheduler.js";
 
 /** The pages that need no id and no preparation. */
 const PATHS = [
-  ...["applications", "services", "deployments", "jobs", "queue", "secrets", "backups", "members", "create/service", "create/job", "create/compose"],
+  ...["applications", "services", "deployments", "jobs", "queue", "secrets", "backups", "members"],
+  ...["create/service", "create/job", "create/compose"],
   ...["frameworks", "tasks", "agents", "roles", "reservations", "maintenance", "incidents", "audit", "changes", "log"],
 ];
 

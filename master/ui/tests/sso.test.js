@@ -95,11 +95,12 @@ test("the web UI signs in with the provider, keeps its session from scripts and 
   assert.equal(await page.locator("[name=command]").inputValue(), "typed");
   await page.getByRole("link", { name: "Cancel" }).click();
 
-  const cookie = (await page.context().cookies()).find((it) => it.name.startsWith("mesolith-"));
+  const key = await page.evaluate('localStorage.getItem("session")');
+  const cookie = (await page.context().cookies()).find((it) => key.includes(/^mesolith-(.+)/.exec(it.name)?.[1]));
   assert.deepEqual([cookie.httpOnly, cookie.sameSite], [true, "Strict"]);
-  const [Cookie, key] = [`${cookie.name}=${cookie.value}`, await page.evaluate('localStorage.getItem("session")')];
+  const Cookie = `${cookie.name}=${cookie.value}`;
   const status = async (headers) => (await fetch(`http://${followers[1]}/ui/api/status`, { headers })).status;
-  assert.equal(await status({ Cookie, "Mesolith-Session": key }), 200);
+  await until(async () => (await status({ Cookie, "Mesolith-Session": key })) === 200);
   assert.equal(await status({ Cookie }), 401);
   assert.equal(await status({ "Mesolith-Session": key }), 401);
 

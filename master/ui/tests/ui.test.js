@@ -191,7 +191,8 @@ test("a follower's page edits quota and weights, and explains missing offers", a
   await confirm("Weight", { weight: "2.5" }, row);
   await see(/^2.5$/);
   await row.getByRole("button", { name: "Quota" }).click();
-  for (const [limits, error] of Object.entries({ "cpus=1": "Limits: 'cpus=1' is not of the form", "cpu:2": "No agent has the resource 'cpu'" })) {
+  const typos = { "cpus=1": "Limits: 'cpus=1' is not of the form", "cpu:2": "No agent has the resource 'cpu'" };
+  for (const [limits, error] of Object.entries(typos)) {
     await page.locator("dialog [name=limits]").fill(limits);
     await page.getByRole("button", { name: "Confirm" }).click();
     await see(error, "dialog");

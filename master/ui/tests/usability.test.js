@@ -137,7 +137,7 @@ test("a phone shows every navigation link in its menu, and every state and detai
     await page.getByRole("button", { name: "Menu" }).click();
     const links = await page.getByRole("navigation", { name: "Pages" }).getByRole("link").all();
     assert.deepEqual(await Promise.all(links.map(fits)), Array(19).fill(true), view);
-    const right = await page.locator(".list td").evaluateAll((cells) => Math.max(0, ...cells.map((it) => it.getBoundingClientRect().right)));
-    assert(right <= PHONE.width, view);
+    const edges = await page.locator(".list td").evaluateAll((cells) => cells.map((it) => it.getBoundingClientRect().right));
+    assert(Math.max(...edges) <= PHONE.width, view);
   }
 });

@@ -111,11 +111,12 @@ export function Timeline({
   const peak = Math.max(1, ...samples.map((it) => it.tasks));
   const outline = samples.map((it) => `H${x(it.time)}V${100 - (80 * it.tasks) / peak}`).join("");
   const [left, right] = [comparing ? x(from) : 0, x(at ?? end)].sort((a, b) => a - b);
+  const viewed = at && at > end + SKEW_MS ? "Future time: showing the latest state" : "Viewing the past";
   return (
     <section class={`timeline ${query.at ? "past" : ""} ${isOpen || comparing ? "" : "collapsed"}`} aria-label="Timeline">
       <div class="controls">
         <span class={`badge ${query.at ? "warn" : readOnly ? "info" : "good"}`}>
-          {at && at > end + SKEW_MS ? "Future time: showing the latest state" : query.at ? "Viewing the past" : readOnly ? "End of journal" : "Live"}
+          {query.at ? viewed : readOnly ? "End of journal" : "Live"}
         </span>
         <input
           key={query.at}

@@ -68,7 +68,8 @@ function changed({ services }: Application): VNode | undefined {
 }
 
 function parts({ group, services, jobs }: Application): string {
-  return [...services.map(({ id }) => id.slice(group.length + 1)), ...jobs.map(({ name }) => `${name.slice(group.length)} (job)`)].join(", ");
+  const ofJobs = jobs.map(({ name }) => `${name.slice(group.length)} (job)`);
+  return [...services.map(({ id }) => id.slice(group.length + 1)), ...ofJobs].join(", ");
 }
 
 const COLUMNS: Column<Application>[] = [

@@ -34,7 +34,8 @@ async function checkNames(names: string[]): Promise<void> {
   const { items } = await get<Page<{ resources: string }>>("agents", { limit: AGENTS_MAX });
   const known = new Set([...standard, ...items.flatMap(({ resources }) => resources.match(/(?<=^|;\s*)[^\s:({]+/g) ?? [])]);
   const unknown = names.find((name) => !known.has(name));
-  if (unknown !== undefined) throw new Error(`No agent has the resource '${unknown}'. Use one of ${[...known].join(", ")}, or skip the checks.`);
+  if (unknown !== undefined)
+    throw new Error(`No agent has the resource '${unknown}'. Use one of ${[...known].join(", ")}, or skip the checks.`);
 }
 
 function Quota({ role }: { role?: Role }): VNode {
