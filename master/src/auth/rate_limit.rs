@@ -19,6 +19,8 @@ const NAMESPACE_EXPENSIVE_CALLS: Rate =
     Rate { interval: Duration::from_millis(20), capacity: Some(250) };
 /// The bytes of a namespace's call that count as a further call.
 const SLOT_BYTES: usize = 2048;
+/// This many of a namespace's acknowledgements count as one call. A task needs three, which its launch has already caused.
+const ACKNOWLEDGEMENTS_PER_CALL: u64 = 4;
 
 /// What a call costs a namespace.
 #[derive(Clone, Copy, Debug)]
@@ -26,6 +28,7 @@ pub(crate) struct Cost {
     pub(crate) bytes: usize,
     /// Whether it makes the leader examine all agents, or all tasks of the framework.
     pub(crate) is_expensive: bool,
+    pub(crate) is_acknowledgement: bool,
 }
 
 /// Spaces the calls of one rate limit. Times are relative to an arbitrary start.
@@ -48,11 +51,11 @@ impl Limiter {
     /// # Errors
     /// The queue is full. The error is the time until it has capacity again.
     fn take(&mut self, now: Duration) -> Result<Duration, Duration> {
-        self.take_slots(now, 1)
+        self.take_for(now, self.interval)
     }
 
-    /// Like [`Self::take`], for a call that delays the next by several intervals.
-    fn take_slots(&mut self, now: Duration, slots: u64) -> Result<Duration, Duration> {
+    /// Like [`Self::take`], for a call that delays the next by `cost` nanoseconds instead of one interval.
+    fn take_for(&mut self, now: Duration, cost: u64) -> Result<Duration, Duration> {
         let now = nanoseconds(now);
         let wait = self.next.saturating_sub(now);
         // The first early call waits less than one interval, the second less than two.
@@ -61,7 +64,7 @@ impl Limiter {
             let queue_time = self.capacity.saturating_mul(self.interval);
             return Err(Duration::from_nanos(wait.saturating_sub(queue_time)));
         }
-        self.next = now.saturating_add(wait).saturating_add(self.interval.saturating_mul(slots));
+        self.next = now.saturating_add(wait).saturating_add(cost);
         Ok(Duration::from_nanos(wait))
     }
 }
@@ -124,7 +127,9 @@ impl Admission {
         let limiters = || [NAMESPACE_CALLS, NAMESPACE_EXPENSIVE_CALLS].map(Limiter::new);
         let [all, expensive] = namespaces.entry(principal.to_owned()).or_insert_with(limiters);
         let wait = if cost.is_expensive { expensive.take(now)? } else { Duration::ZERO };
-        Ok(all.take_slots(now, 1 + (cost.bytes / SLOT_BYTES) as u64)?.max(wait))
+        let share =
+            all.interval / if cost.is_acknowledgement { ACKNOWLEDGEMENTS_PER_CALL } else { 1 };
+        Ok(all.take_for(now, share + all.interval * (cost.bytes / SLOT_BYTES) as u64)?.max(wait))
     }
 
     fn take(&self, principal: Option<&str>, now: Duration) -> Result<Duration, Duration> {
@@ -190,13 +195,16 @@ mod tests {
 
     #[test]
     fn a_flood_delays_only_its_own_namespace() {
-        let small = Cost { bytes: 200, is_expensive: false };
+        let small = Cost { bytes: 200, is_expensive: false, is_acknowledgement: false };
         let (large, expensive) =
             (Cost { bytes: 99 * SLOT_BYTES, ..small }, Cost { is_expensive: true, ..small });
-        for (cost, expected) in [(small, 5001), (large, 51), (expensive, 251)] {
+        let acknowledgement = Cost { is_acknowledgement: true, ..small };
+        for (cost, expected) in
+            [(small, 5001), (acknowledgement, 20_001), (large, 51), (expensive, 251)]
+        {
             let admission = Admission::new(None);
             let take = |principal| admission.take_in_namespace(principal, cost, MS(0));
-            let waits: Vec<_> = (0..10_000).filter_map(|_| take("namespace:shop").ok()).collect();
+            let waits: Vec<_> = (0..30_000).filter_map(|_| take("namespace:shop").ok()).collect();
             assert_eq!((waits.len(), waits.last()), (expected, Some(&MS(5000))), "{cost:?}");
             assert_eq!(take("namespace:blog"), Ok(MS(0)));
             assert_eq!(admission.take(Some("spark"), MS(0)), Ok(MS(0)));

@@ -18,7 +18,8 @@ pub(super) async fn throttle(
         Type::Reconcile => call.call.reconcile.as_ref().is_none_or(|it| it.tasks.is_empty()),
         _ => false,
     };
-    let cost = is_tenant.then_some(Cost { bytes: call.bytes, is_expensive });
+    let is_acknowledgement = call.r#type == Type::Acknowledge;
+    let cost = is_tenant.then_some(Cost { bytes: call.bytes, is_expensive, is_acknowledgement });
     master.admission.admit(principal, cost).await.map_err(|retry_after| {
         let owner = principal.map_or("without a principal".into(), |name| format!("of '{name}'"));
         CallError::RateLimited { owner, retry_after }
