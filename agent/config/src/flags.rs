@@ -228,7 +228,7 @@ pub struct Flags {
     )]
     pub visible_sandboxes: Option<VisibleSandboxes>,
 
-    /// Run consecutive short indexes of an array job in one container's cgroups. Default: true
+    /// Let consecutive short tasks of an array job, or of a namespace's framework, reuse a container's setup. Default: true
     #[arg(long, env = "MESOLITH_TASK_SLOTS", value_name = "BOOL", help_heading = "Isolation")]
     pub task_slots: Option<bool>,
 
