@@ -14,6 +14,8 @@ pub(crate) struct Limits {
     pub(crate) environment_bytes: usize,
     /// The items of each list in a service other than its ports. The translation compares them with each other.
     pub(crate) items: usize,
+    /// The used entries of each top-level section, such as `volumes`. The translation and the leader compare them with each other.
+    pub(crate) entries: usize,
 }
 
 impl Limits {
@@ -25,6 +27,7 @@ impl Limits {
         ports: usize::MAX,
         environment_bytes: usize::MAX,
         items: usize::MAX,
+        entries: usize::MAX,
     };
     /// For a text that a master translates. A namespace has at most 1,000 services, and a change 16 MiB.
     pub(crate) const TEXT: Self = Self {
@@ -34,6 +37,7 @@ impl Limits {
         ports: 4096,
         environment_bytes: 128 << 10,
         items: 1000,
+        entries: 2000,
     };
 
     pub(crate) fn check_services(self, count: usize) -> Result<(), String> {

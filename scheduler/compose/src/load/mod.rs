@@ -359,7 +359,16 @@ fn select(model: &mut Node, names: &[String]) {
 
 /// Counts what a translation repeats: the project's name in each id, and a top-level entry at each reference to it.
 pub(crate) fn count_references(model: &Node, growth: &mut Growth) -> Result<()> {
-    let name_bytes = model.str_of("name").len();
+    let (name_bytes, entries_max) = (model.str_of("name").len(), growth.limits.entries);
+    if let Some(section) = SECTIONS
+        .iter()
+        .filter_map(|section| model.get(section))
+        .find(|it| it.entries().count() > entries_max)
+    {
+        return Err(
+            section.error(format!("the services use more than {entries_max} of its entries"))
+        );
+    }
     for (_, service) in model.entries_of("services") {
         let variables = service.entries_of("environment").map(|(_, value)| value.as_str().len());
         if variables.sum::<usize>() > growth.limits.environment_bytes {

@@ -226,6 +226,20 @@ fn a_text_is_rejected_before_it_is_expanded() {
         let errors = project.translate(&Target::default()).expect_err("too long");
         assert!(errors[0].message.contains("more than 1000 items"), "{errors:?}");
     }
+    let names = |service: usize| (0..700).map(move |volume| format!("v{service}x{volume}"));
+    let mounts =
+        |service| Vec::from_iter(names(service).map(|name| format!("'{name}:/{name}'"))).join(", ");
+    let spread = format!(
+        "services: {{{}}}\nvolumes: {{{}}}",
+        [0, 1, 2]
+            .map(|service| format!("s{service}: {{image: a, volumes: [{}]}}", mounts(service)))
+            .join(", "),
+        Vec::from_iter((0..3).flat_map(names).map(|name| format!("{name}: {{}}"))).join(", "),
+    );
+    let errors = Project::from_text(&spread, Some("a".into()), "")
+        .expect("it loads")
+        .translate(&Target::default());
+    assert!(errors.expect_err("too many")[0].message.contains("more than 2000 of its entries"));
     let full = services(1000, "image: a");
     let project = Project::from_text(&full, Some("a".into()), "").expect("it loads");
     let abandoned = Target { client: Some(std::sync::Weak::new()), ..Target::default() };
