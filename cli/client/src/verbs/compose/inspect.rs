@@ -235,9 +235,10 @@ impl Logs {
         let mut reader = Reader::new(&self.lines, Layout::Headings, self.tail, self.follow);
         let mut earlier = EarlierTasks::new(self.tail.is_some());
         loop {
+            let reads = &leader.caching();
             let deployed =
-                Deployed::read(leader, names.clone(), None).await?.select(&self.services)?;
-            let (services, jobs) = details(leader, &deployed).await?;
+                Deployed::read(reads, names.clone(), None).await?.select(&self.services)?;
+            let (services, jobs) = details(reads, &deployed).await?;
             let frameworks = services
                 .iter()
                 .map(|it| &it.framework_id)
