@@ -39,7 +39,6 @@ use super::{Api, files};
 const CHUNK_BYTES: usize = 256 << 10;
 /// The maximum pause of a client.
 const PAUSE_MAX: Duration = Duration::from_secs(300);
-/// Symlinks are followed, so a loop looks like an endless tree.
 const DEPTH_MAX: usize = 32;
 /// The memory for the paths of the directories and symlinks that are still to be visited.
 const PENDING_BYTES_MAX: usize = 4 << 20;
@@ -59,7 +58,8 @@ pub(super) async fn handle(api: &Arc<Api>, caller: Caller, request: Request<Inco
     }
     let (api, (sender, receiver)) = (Arc::clone(api), mpsc::channel(1));
     tokio::spawn(async move {
-        let mut output = Output { sender: sender.clone(), buffer: Vec::new(), content: None };
+        let mut output =
+            Output { sender: sender.clone(), buffer: Vec::new(), content: None, gap: None };
         let written = tokio::select! {
             written = Box::pin(write(&api, &caller, &request, &mut output)) => written,
             () = sender.closed() => return,
@@ -99,10 +99,11 @@ async fn write(
             pending_bytes: 0,
             permitted: BTreeSet::new(),
             missing: Vec::new(),
+            ancestors: Vec::new(),
         };
         let error = walk.run().await.err();
-        let report =
-            Report { missing: walk.missing, error: error.as_ref().map(ToString::to_string) };
+        let cause = error.as_ref().map(ToString::to_string).or(walk.output.gap.take());
+        let report = Report { missing: walk.missing, error: cause };
         // The header of a file has promised its size.
         if let Some(error) = error.filter(|_| output.content.is_some()) {
             return Err(error);
@@ -118,20 +119,37 @@ async fn write(
 struct Output {
     sender: mpsc::Sender<io::Result<Frame<Bytes>>>,
     buffer: Vec<u8>,
-    /// The rest of the file whose header was the last, and its size.
-    content: Option<(io::Take<File>, u64)>,
+    /// The file whose header was the last, until it is complete.
+    content: Option<Content>,
+    /// Why the first entry of this sandbox that has failed by itself is missing. The other entries are still sent.
+    gap: Option<String>,
+}
+
+struct Content {
+    rest: io::Take<File>,
+    size: u64,
+    position: usize,
+    path: String,
+    has_shrunk: bool,
 }
 
 impl Output {
     /// Continues the current file, and returns whether the buffer has space for another.
     fn fill(&mut self) -> io::Result<bool> {
-        if let Some((rest, size)) = &mut self.content {
+        if let Some(Content { rest, size, position, path, has_shrunk }) = &mut self.content {
             let wanted = rest.limit().min(CHUNK_BYTES.saturating_sub(self.buffer.len()) as u64);
+            let (end, limit) = (self.buffer.len() + wanted as usize, rest.limit() - wanted);
             self.buffer.reserve(wanted as usize);
-            if (rest.take(wanted).read_to_end(&mut self.buffer)? as u64) < wanted {
-                return Err(io::Error::other("a file shrank while it was copied"));
-            } else if rest.limit() == 0 {
+            *has_shrunk |= (rest.take(wanted).read_to_end(&mut self.buffer)? as u64) < wanted;
+            // The header has promised the size.
+            self.buffer.resize(end, 0);
+            rest.set_limit(limit);
+            if limit == 0 {
                 format::pad(&mut self.buffer, *size);
+                if *has_shrunk {
+                    format::begin(&mut self.buffer, *position, path, Kind::Omitted)?;
+                    self.gap.get_or_insert_with(|| format!("{path} changed during the copy"));
+                }
                 self.content = None;
             }
         }
@@ -173,6 +191,8 @@ struct Walk<'a> {
     /// The owners whose files the caller may read.
     permitted: BTreeSet<u32>,
     missing: Vec<String>,
+    /// The directory that was entered last, and those above it: the path with a final slash, the device and the inode.
+    ancestors: Vec<(String, [u64; 2])>,
 }
 
 impl Walk<'_> {
@@ -187,6 +207,7 @@ impl Walk<'_> {
             Node::Live(root) => root,
             Node::Archived(archived) => return self.add_archived(archived),
         };
+        self.enter("", &block_in_place(|| root.metadata())?);
         let paths = &self.selection.paths;
         let top = paths.iter().filter(|path| !path.is_empty() && !path.contains('/'));
         self.add_entries(("", &root, &queue), Box::new(top.cloned().map(Ok)), true).await?;
@@ -227,7 +248,7 @@ impl Walk<'_> {
     /// Adds a directory, or what a symlink or a mount point leads to.
     async fn follow(&mut self, path: &str) -> io::Result<()> {
         if path.split('/').count() > DEPTH_MAX {
-            return Err(io::Error::other(format!("{path} is too deep, or a loop of symlinks")));
+            return Err(io::Error::other(format!("{path} has more than {DEPTH_MAX} levels")));
         }
         self.output.send_full().await?;
         let (found, queue) = match self.open(path).await {
@@ -243,7 +264,7 @@ impl Walk<'_> {
         let permit = queue.clone().permits().acquire_owned().await;
         let names = block_in_place(|| -> io::Result<Names<'static>> {
             let metadata = found.metadata()?;
-            if metadata.is_dir() {
+            if metadata.is_dir() && self.enter(path, &metadata) {
                 // With an entry for each directory, the work of a walk is limited by what its client reads.
                 return self.begin(path, Kind::Directory).and_then(|()| list(&found));
             }
@@ -259,6 +280,15 @@ impl Walk<'_> {
         .await
     }
 
+    /// Returns false for a directory that a symlink inside it leads back to.
+    fn enter(&mut self, path: &str, metadata: &Metadata) -> bool {
+        self.ancestors.retain(|(own, _)| path.starts_with(own));
+        let id = [metadata.dev(), metadata.ino()];
+        let is_new = self.ancestors.iter().all(|(_, own)| *own != id);
+        self.ancestors.push((if path.is_empty() { String::new() } else { format!("{path}/") }, id));
+        is_new
+    }
+
     /// Sends the rest of the current file, and then the regular files with these names. Queues the other entries.
     async fn add_entries(
         &mut self,
@@ -270,7 +300,14 @@ impl Walk<'_> {
             let permit = queue.clone().permits().acquire_owned().await;
             let is_done = block_in_place(|| -> io::Result<bool> {
                 while self.output.fill()? {
-                    let Some(name) = names.next().transpose()? else { return Ok(true) };
+                    let name = match names.next() {
+                        None => return Ok(true),
+                        Some(Err(error)) if error.kind() == io::ErrorKind::InvalidFilename => {
+                            self.output.gap.get_or_insert_with(|| error.to_string());
+                            continue;
+                        }
+                        Some(name) => name?,
+                    };
                     let path =
                         if parent.is_empty() { name.clone() } else { format!("{parent}/{name}") };
                     if !are_selected && self.selection.skipped.contains(&path) {
@@ -335,7 +372,8 @@ impl Walk<'_> {
             File::options().read(true).custom_flags(libc::O_NONBLOCK).open(proc_fd_path(found))?;
         let size = metadata.len();
         self.begin(path, Kind::File { mode: metadata.mode(), size })?;
-        self.output.content = Some((file.take(size), size));
+        let (rest, position, path) = (file.take(size), self.position, path.to_owned());
+        self.output.content = Some(Content { rest, size, position, path, has_shrunk: false });
         Ok(())
     }
 
@@ -369,7 +407,12 @@ impl Walk<'_> {
 fn list(directory: &File) -> io::Result<Names<'static>> {
     let name_of = |entry: io::Result<fs::DirEntry>| {
         let name = entry?.file_name().into_string();
-        name.map_err(|name| io::Error::other(format!("the name {} is not UTF-8", name.display())))
+        name.map_err(|name| {
+            io::Error::new(
+                io::ErrorKind::InvalidFilename,
+                format!("the name {} is not UTF-8", name.display()),
+            )
+        })
     };
     Ok(Box::new(fs::read_dir(proc_fd_path(directory))?.map(name_of)))
 }

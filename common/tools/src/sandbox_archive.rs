@@ -1,7 +1,7 @@
 //! The tar stream in which an agent sends files of several sandboxes, and the requests for it.
 //!
 //! The sandbox at position `N` of a request has its entries below `N/`, followed by its [`Report`] as `N.json`. A FIFO
-//! stands for a file that is omitted. The client does not trust the stream.
+//! stands for a file that is omitted, and withdraws a file of the same name just before it. The client does not trust the stream.
 
 use std::io::{self, Read};
 use std::mem::ManuallyDrop;

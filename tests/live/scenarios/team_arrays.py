@@ -99,8 +99,9 @@ def results(site: Site) -> None:
     assert "copied 302 files" in fetched and all(f"skipping {name}," in fetched for name in ("fifo", "etc", "peer")), fetched
     big = site.directory / "links/big"
     assert big.read_text().split() == [str(number + 1) for number in range(200000)] and big.stat().st_mode & 0o100
-    job(site, "loop", "--", "ln -s . self")
-    assert "loop of symlinks" in site.ann.run("job", "fetch", "zebra.loop", "-o", output, status=1).stderr
+    job(site, "odd", "--", "mkdir m z; ln -s .. m/up; echo >z/last; echo >$(printf 'caf\\351')")
+    fetched = site.ann.run("job", "fetch", "zebra.odd", "-o", site.directory / "odd", status=1).stderr
+    assert "skipping m/up," in fetched and "is not UTF-8" in fetched and (site.directory / "odd/z/last").exists(), fetched
     assert job(site, "inner", f"--file=a b/file={values}", "--workdir", "a b", "--", "ls").stdout == "file\n"
 
 

@@ -41,6 +41,8 @@ struct Extraction {
     /// The number of files so far, or the first error.
     result: anyhow::Result<u64>,
     is_complete: bool,
+    /// The latest file and its path, which the next item can withdraw.
+    draft: Option<(NamedTempFile, String)>,
 }
 
 impl Download {
@@ -79,14 +81,14 @@ impl Download {
         };
         let extractions = destinations
             .into_iter()
-            .map(|to| Extraction { to, result: Ok(0), is_complete: false })
+            .map(|to| Extraction { to, result: Ok(0), is_complete: false, draft: None })
             .collect();
         let download = self.clone();
         let (extractions, read) = archive
             .read(extractions, move |own: &mut Extraction, item| {
                 own.is_complete = matches!(item, Item::End(_));
                 if let Ok(count) = own.result {
-                    own.result = download.extract(item, &own.to).map(|added| count + added);
+                    own.result = download.extract(item, own).map(|added| count + added);
                 }
             })
             .await?;
@@ -100,7 +102,17 @@ impl Download {
     }
 
     /// Returns the number of files that an item has added.
-    fn extract(&self, item: Item<'_>, to: &Path) -> anyhow::Result<u64> {
+    fn extract(&self, item: Item<'_>, own: &mut Extraction) -> anyhow::Result<u64> {
+        let failure = |path: &str| format!("cannot copy to {}", own.to.join(path).display());
+        let added = match own.draft.take() {
+            Some((_, path)) if matches!(item, Item::Omitted(omitted) if omitted == path) => {
+                return Ok(0);
+            }
+            Some((draft, path)) => {
+                draft.persist(own.to.join(&path)).map(|_| 1).with_context(|| failure(&path))?
+            }
+            None => 0,
+        };
         match item {
             Item::File { path: TOMBSTONE, content, .. } => {
                 let mut cause = Vec::new();
@@ -112,14 +124,11 @@ impl Download {
                 bail!("the agent has sent {path}, which was not requested")
             }
             Item::File { path, mode, content } => {
-                let local = to.join(path);
-                let copy = || -> io::Result<()> {
-                    let mut draft = draft_of(&local, mode)?;
-                    io::copy(&mut BufReader::with_capacity(BUFFER_BYTES, content), &mut draft)?;
-                    Ok(draft.persist(&local).map(drop)?)
-                };
-                copy().with_context(|| format!("cannot copy to {}", local.display()))?;
-                return Ok(1);
+                let mut draft =
+                    draft_of(&own.to.join(path), mode).with_context(|| failure(path))?;
+                io::copy(&mut BufReader::with_capacity(BUFFER_BYTES, content), &mut draft)
+                    .with_context(|| failure(path))?;
+                own.draft = Some((draft, path.to_owned()));
             }
             Item::Omitted(path) if self.paths.iter().any(|it| it == path) => {
                 bail!(
@@ -140,7 +149,7 @@ impl Download {
                 }
             }
         }
-        Ok(0)
+        Ok(added)
     }
 
     fn selects(&self, path: &str) -> bool {
