@@ -240,3 +240,44 @@ impl Index {
         Some(found)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use statemachine::testing::World;
+
+    use super::*;
+
+    #[test]
+    fn a_period_selects_the_hosts_of_running_and_of_later_ended_tasks() {
+        let mut world = World::new();
+        let [a, b, c] = [(); 3].map(|()| world.agent("cpus:1;mem:64"));
+        let key = |id: &str| TaskKey { framework: FrameworkId(1), task: id.into() };
+        let mut index = Index { began: Time(10), ..Index::default() };
+        for (task, agent) in [
+            ("ct~1~0~sum~1.0", a),
+            ("ct~1~0~sum~1.1", b),
+            ("ct~1~0~sum~1.2", b),
+            ("ct~1~0~other~1.0", c),
+        ] {
+            index.launch(key(task), agent);
+        }
+        for task in ["ct~1~0~sum~1.0", "ct~1~0~sum~1.1", "ct~1~0~sum~1.1"] {
+            index.end(&key(task), Time(20));
+        }
+        let hosts =
+            |index: &Index, since| index.agents(&world.state, Time(since), |name| name == "sum");
+        assert_eq!(
+            [9, 20, 21].map(|since| hosts(&index, since)),
+            [None, Some([a, b].into()), Some([b].into())]
+        );
+
+        let former = AgentId(1000);
+        index.hostnames.insert(former, world.state.agents[&c].description.hostname.clone());
+        index.launch(key("ct~1~0~sum~2.0"), former);
+        assert!(
+            hosts(&index, 21).is_some_and(|found| found.contains(&c) && !found.contains(&former))
+        );
+        index.adopted.insert(a);
+        assert!(hosts(&index, 21).is_some_and(|found| found.contains(&a)));
+    }
+}
