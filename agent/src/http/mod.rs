@@ -157,6 +157,17 @@ fn now() -> f64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64()
 }
 
+const NOT_ON_SOCKET: &str = "This endpoint is not available on the executor socket";
+/// The prefixes of the read-write realm.
+const WRITING_PATHS: [&str; 6] = [
+    "/api/v1",
+    "/files/archive",
+    "/logging/toggle",
+    "/volumes/import",
+    "/volumes/keep",
+    "/port-forward",
+];
+
 /// Routes a request by the longest matching path prefix, on segment boundaries. Every path is also served below
 /// `/slave(1)`. The executor socket serves only the v1 APIs.
 async fn route(api: &Arc<Api>, request: Request<Incoming>, is_socket: bool) -> Reply {
@@ -171,20 +182,11 @@ async fn route(api: &Arc<Api>, request: Request<Incoming>, is_socket: bool) -> R
         path.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     };
     if is_socket && !EXECUTOR_PATHS.contains(&path.as_str()) {
-        let cause = "This endpoint is not available on the executor socket";
-        return reply::text(StatusCode::FORBIDDEN, cause);
+        return reply::text(StatusCode::FORBIDDEN, NOT_ON_SOCKET);
     }
-    let writing = [
-        "/api/v1",
-        "/files/archive",
-        "/logging/toggle",
-        "/volumes/import",
-        "/volumes/keep",
-        "/port-forward",
-    ];
     let realm = match () {
         () if is("/api/v1/executor") => Realm::Executor,
-        () if writing.into_iter().any(is) => Realm::ReadWrite,
+        () if WRITING_PATHS.into_iter().any(is) => Realm::ReadWrite,
         () if is("/images") => return Box::pin(serve_images(api, request)).await,
         () if is("/volumes/source") => return Box::pin(volumes::serve_move(api, request)).await,
         () if is(peer::PATH) => return renew_lease(api, request.headers()),
@@ -206,7 +208,7 @@ async fn route(api: &Arc<Api>, request: Request<Incoming>, is_socket: bool) -> R
         () if is("/api/v1/resource_provider") => reply::not_implemented(),
         () if is("/api/v1") => operator::handle(api, &caller, request).await,
         () if is("/logging/toggle") => {
-            toggle_logging(&caller, request.uri()).unwrap_or_else(|error| *error)
+            toggle_logging(&caller, request.uri()).unwrap_or_else(|it| *it)
         }
         () if is("/files/archive") => {
             return Box::pin(sandbox_archive::handle(api, caller, request)).await;
@@ -231,8 +233,7 @@ async fn route(api: &Arc<Api>, request: Request<Incoming>, is_socket: bool) -> R
         () if is("/files/read") => files::read(api, &caller, &query).await,
         () => {
             let _permit = VIEWS.acquire().await;
-            let reply =
-                read(api, &caller, &is, &query).await.unwrap_or_else(|rejection| *rejection);
+            let reply = read(api, &caller, &is, &query).await.unwrap_or_else(|error| *error);
             return reply::compress(reply, accepts_gzip);
         }
     };

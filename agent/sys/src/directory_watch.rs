@@ -37,7 +37,7 @@ fn dispatch(instance: &OwnedFd) {
     loop {
         match events.next() {
             Ok(event) => {
-                signals().remove(&event.wd()).iter().flatten().for_each(|it| it.notify_one())
+                signals().remove(&event.wd()).iter().flatten().for_each(|it| it.notify_one());
             }
             Err(Errno::INTR) => {}
             Err(_) => return,

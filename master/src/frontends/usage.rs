@@ -12,6 +12,7 @@ use protocol::access::Action;
 use protocol::redact::uri_passwords;
 use protocol::v1::FrameworkInfo;
 use scheduler_core::ingress;
+use scheduler_core::model::Path;
 use statemachine::agent::Agent;
 use statemachine::{AgentId, State, Time};
 use task_samples::api::{Missing, POINTS_MAX, Query, Series, Usage};
@@ -166,7 +167,7 @@ async fn hosts(master: &Master, query: &Query) -> Option<Hosts> {
     };
     // These also include the workloads that have never run.
     for workload in
-        state.services.keys().map(|id| id.as_str()).chain(state.jobs.keys().map(|name| &**name))
+        state.services.keys().map(Path::as_str).chain(state.jobs.keys().map(|name| &**name))
     {
         note(workload);
     }

@@ -298,6 +298,7 @@ fn start(
         public: Some(config.public_address()).filter(|it| *it != config.address()).map(Into::into),
     };
     let fencing = fence_directory(committed.clone(), config.work_dir.clone());
+    let tls = services.features.connect_options().tls;
     let master = Arc::new(Master {
         config: config.clone(),
         builtin: Builtin::new(config),
@@ -323,10 +324,7 @@ fn start(
         checked_hosts: crate::service::host_reports::CheckedHosts::default(),
         discovery: shell.discovery.clone(),
         ingress: crate::service::proxies::SharedProxies::default(),
-        images: images::Coordinator::new(
-            config.services.image_quota,
-            services.features.connect_options().tls,
-        ),
+        images: images::Coordinator::new(config.services.image_quota, tls),
         rejected_agents: RejectionLog::default(),
         render_pool: RenderPool::for_host(),
         names,

@@ -143,7 +143,7 @@ impl Index {
     fn learn(&mut self, event: &Event, at: Time) {
         match (Class::of(event), event) {
             (Class::Subscription { framework, description, .. }, _) => {
-                self.name(framework, description)
+                self.name(framework, description);
             }
             (Class::Launch(launch), _) => {
                 for (task, _) in launch.tasks() {
@@ -157,14 +157,14 @@ impl Index {
             (_, Event::TaskUpdated(it))
                 if it.latest.is_terminal() && it.status.state.is_terminal() =>
             {
-                self.end(&it.key, at)
+                self.end(&it.key, at);
             }
             (_, Event::FrameworkAdopted(it)) => self.name(it.id, &it.description),
             (_, Event::AgentRegistered(it)) => {
-                self.hostnames.extend([(it.id, it.description.hostname.clone())])
+                self.hostnames.extend([(it.id, it.description.hostname.clone())]);
             }
             (_, Event::AgentReregistered(it)) => {
-                self.hostnames.extend([(it.id, it.description.hostname.clone())])
+                self.hostnames.extend([(it.id, it.description.hostname.clone())]);
             }
             (_, Event::AgentAdopted(it)) => self.adopted.extend([it.id]),
             _ => {}

@@ -40,7 +40,7 @@ impl TaskFilter {
                         .get(&candidate.agent)
                         .is_none_or(|agent| has_hostname(agent, name))
             };
-            let is_of = |name: &String| {
+            let belongs_to = |name: &String| {
                 listed_as.clone().or_else(|| workload_of(id)).is_some_and(|own| selects(name, &own))
             };
             let is_named = |name: &String| {
@@ -51,7 +51,7 @@ impl TaskFilter {
             id.starts_with(self.id_prefix.as_str())
                 && self.agent_id.as_ref().is_none_or(|id| *id == state.agent_text(candidate.agent))
                 && self.agent.as_ref().is_none_or(is_on)
-                && self.workload.as_ref().is_none_or(is_of)
+                && self.workload.as_ref().is_none_or(belongs_to)
                 && self.task.as_ref().is_none_or(is_named)
         }
     }

@@ -63,9 +63,7 @@ impl Transition<'_> {
         let command = command.unwrap_or_default();
         let (sandbox, parent) = self.sandbox_of(key, container_id)?;
         let share = self.state.share_in(key, container_id);
-        let resources = &share.resources;
-        let role =
-            resources.iter().find_map(|resource| resource.allocation_info.as_ref()?.role.clone());
+        let role = share.resources.iter().find_map(|it| it.allocation_info.as_ref()?.role.clone());
         let mut environment = environment::variables(&ExecutorContext {
             framework,
             executor_id: &key.executor_id,

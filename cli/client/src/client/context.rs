@@ -1,6 +1,6 @@
 //! The context that a command uses, and its refresh when the cluster's masters or CA have changed.
 
-use std::sync::OnceLock;
+use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -18,8 +18,8 @@ pub(crate) const DEFAULT_MASTER: &str = "127.0.0.1";
 pub(super) const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 
 static SELECTED: OnceLock<(String, Context)> = OnceLock::new();
-/// The first master that responded to this process.
-static RESPONDED: OnceLock<Address> = OnceLock::new();
+/// The master that last responded to this process.
+static RESPONDED: Mutex<Option<Address>> = Mutex::new(None);
 
 /// Selects the context of this process. With explicit `masters`, a corrupt file does not fail the command.
 pub(super) fn select(
@@ -78,17 +78,18 @@ pub(super) fn trust(context: &Context) -> anyhow::Result<Option<Trust>> {
 
 /// Records that a master has responded.
 pub(super) fn note_response(master: &Address) {
-    RESPONDED.get_or_init(|| master.clone());
+    *RESPONDED.lock().unwrap_or_else(PoisonError::into_inner) = Some(master.clone());
 }
 
-/// Moves the master that has responded to the front, so that a silent one delays only a command's first request.
+/// Moves the master that last responded to the front, so that a silent one delays only one request.
 pub(super) fn prefer_responsive(masters: &mut [Address]) {
-    masters.sort_by_key(|it| RESPONDED.get() != Some(it));
+    let latest = responsive();
+    masters.sort_by_key(|it| latest.as_ref() != Some(it));
 }
 
-/// Returns the first master that has responded.
-pub(super) fn responsive() -> Option<&'static Address> {
-    RESPONDED.get()
+/// Returns the master that last responded.
+pub(super) fn responsive() -> Option<Address> {
+    RESPONDED.lock().unwrap_or_else(PoisonError::into_inner).clone()
 }
 
 /// Returns the context to refresh, with its name.

@@ -72,9 +72,8 @@ pub fn refresh_context() {
         return;
     };
     let early = early().take().filter(|_| !IS_OUTDATED.load(Ordering::Relaxed));
-    let found = early
-        .and_then(|thread| thread.join().ok()?.ok())
-        .map_or_else(|| read(context, master.clone()), Ok);
+    let found =
+        early.and_then(|thread| thread.join().ok()?.ok()).map_or_else(|| read(context, master), Ok);
     let stored = found
         .and_then(|new| if new == *context { Ok(()) } else { context::store(name, context, new) });
     if let Err(error) = stored {

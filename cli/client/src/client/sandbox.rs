@@ -37,6 +37,7 @@ pub(crate) struct Sandbox {
 
 /// The files of one sandbox.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "a command has few of them at a time")]
 enum Files {
     Remote { agent: AgentRoute, directory: String },
     Loaded(Outputs),

@@ -39,10 +39,11 @@ fn reading() -> Reports {
     Reports { clock: Some(Clock { wall_ms, received_ms: None }), ..Reports::default() }
 }
 
+#[expect(
+    clippy::default_trait_access,
+    reason = "the types are in other crates that nothing else here needs"
+)]
 fn idle_host() -> Reports {
-    fn empty<T: Default>() -> Option<T> {
-        Some(T::default())
-    }
     let tools =
         ["ip", "nft", "restic", "rsync", "wg"].map(|it| (it.to_owned(), "1.0.0".to_owned()));
     let disk = DataPath {
@@ -62,16 +63,16 @@ fn idle_host() -> Reports {
     };
     Reports {
         host: Some(record),
-        network: empty(),
-        volumes: empty(),
-        leases: empty(),
-        kept: empty(),
-        memory: empty(),
-        disk: empty(),
-        load: empty(),
-        excesses: empty(),
-        memory_shortage: empty(),
-        disk_shortage: empty(),
+        network: Some(Default::default()),
+        volumes: Some(Default::default()),
+        leases: Some(Default::default()),
+        kept: Some(Default::default()),
+        memory: Some(Default::default()),
+        disk: Some(Default::default()),
+        load: Some(Default::default()),
+        excesses: Some(Default::default()),
+        memory_shortage: Some(Default::default()),
+        disk_shortage: Some(Default::default()),
         ..reading()
     }
 }

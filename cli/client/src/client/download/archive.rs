@@ -86,7 +86,7 @@ impl Archive {
         let mut reader = BodyReader { body: self.body, chunk: Bytes::new() };
         let read = spawn_blocking(move || {
             let result = sandbox_archive::read(&mut reader, self.count, |position, item| {
-                visit(&mut states[position], item)
+                visit(&mut states[position], item);
             });
             if result.is_ok() {
                 // The connection is reused only after the end marker.

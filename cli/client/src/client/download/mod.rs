@@ -136,7 +136,7 @@ impl Download {
                 );
             }
             Item::Omitted(path) => {
-                say(&format!("skipping {path}, which is not a file in the sandbox"))
+                say(&format!("skipping {path}, which is not a file in the sandbox"));
             }
             Item::End(Report { error: Some(cause), .. }) => bail!(cause),
             Item::End(Report { missing, .. }) => {

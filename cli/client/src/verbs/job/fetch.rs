@@ -90,7 +90,7 @@ impl Fetch {
                 match copied {
                     Ok(count) => (files, indexes) = (files + count, indexes + 1),
                     Err(error) => {
-                        say(&format!("cannot fetch index {}: {}", attempt.index, chain(&error)))
+                        say(&format!("cannot fetch index {}: {}", attempt.index, chain(&error)));
                     }
                 }
             }
