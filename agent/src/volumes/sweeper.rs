@@ -1,4 +1,5 @@
-//! Lists and expires the kept copies on PATH and MOUNT disks, prunes skeletons, and checks each disk for a shortage that copies can relieve.
+//! Lists and expires the kept copies on PATH and MOUNT disks, prunes skeletons, and checks each disk for a shortage that they
+//! can relieve.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

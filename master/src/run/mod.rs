@@ -321,7 +321,7 @@ fn start(
         agent_faults: shell.faults.clone(),
         nodes: crate::service::nodes_observed::Observations::default(),
         feed: crate::service::feed::Hub::default(),
-        checked_hosts: crate::service::host_reports::CheckedHosts::default(),
+        checked_hosts: crate::service::checked_hosts::CheckedHosts::default(),
         discovery: shell.discovery.clone(),
         ingress: crate::service::proxies::SharedProxies::default(),
         images: images::Coordinator::new(config.services.image_quota, tls),

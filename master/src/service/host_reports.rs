@@ -1,45 +1,20 @@
 //! Gathers the reports about hosts, for the conditions and for every view that lists a host's problems.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::collections::BTreeSet;
+use std::sync::{Arc, PoisonError};
 
 use controllers::conditions::{AgentReport, BrokenLink, Findings, HostReports};
 use controllers::network::{changed, encryption};
-use imbl::OrdMap;
-use platform_state::conditions::Condition;
 use scheduler_core::volumes::restore::may_lack_events;
 use scheduler_core::{State, View};
 use statemachine::AgentId;
 use statemachine::agent::Agent;
 
 use super::backups::{conflicts, versions};
+use super::checked_hosts::{Checked, Settings};
 use super::log_shipping;
 use super::master::Master;
 use super::network::links;
-
-/// What the previous check has seen. An agent without problems is checked again only after a change that concerns it.
-#[derive(Debug, Default)]
-pub(crate) struct CheckedHosts(Mutex<Checked>);
-
-#[derive(Debug, Default)]
-struct Checked {
-    settings: Settings,
-    ingress_hosts: Arc<BTreeMap<String, bool>>,
-    agents: OrdMap<AgentId, Arc<Agent>>,
-    open: Arc<BTreeMap<Arc<str>, Arc<Condition>>>,
-    /// The agents that every check includes.
-    watched: BTreeSet<AgentId>,
-}
-
-/// Everything that can give all agents a problem at once.
-#[derive(Debug, Default, PartialEq)]
-struct Settings {
-    has_network: bool,
-    ships_logs: bool,
-    log_headers_error: Option<String>,
-    restic: Option<versions::Requirements>,
-    is_restored: bool,
-}
 
 /// Returns the problems that are reported about hosts.
 pub(crate) fn findings(master: &Master, state: &State, view: View<'_>) -> Findings {

@@ -60,7 +60,7 @@ pub(crate) struct Master {
     pub(crate) agent_faults: AgentFaults,
     pub(crate) nodes: super::nodes_observed::Observations,
     pub(crate) feed: super::feed::Hub,
-    pub(crate) checked_hosts: super::host_reports::CheckedHosts,
+    pub(crate) checked_hosts: super::checked_hosts::CheckedHosts,
     pub(crate) ingress: super::proxies::SharedProxies,
     pub(crate) images: images::Coordinator,
     pub(crate) discovery: Discovery,

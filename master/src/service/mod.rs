@@ -6,6 +6,7 @@ pub(crate) mod autoscale;
 pub(crate) mod backups;
 pub(crate) mod builtin;
 pub(crate) mod caller;
+pub(crate) mod checked_hosts;
 pub(crate) mod conditions;
 pub(crate) mod documents;
 pub(crate) mod effects;

@@ -5,58 +5,17 @@
 
 use std::time::Duration;
 
-use agent_model::allocation::Allocation;
 use agent_model::container_id;
 use agent_model::exit::Exit;
 use agent_model::launch::{ContainerLaunch, TaskSlot};
-use protocol::v1;
-use task_launch::LaunchMessage;
 
+use super::slot_settings::{IdleSlot, SlotSettings};
 use super::{Timer, Transition};
 
 /// How long a slot waits for a task.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Beyond this many containers and idle slots, each new container closes an idle slot, whose address others may need.
 const ADDRESSES_MAX: usize = 128;
-
-/// What the tasks of one slot have in common: everything but their commands and plain variables.
-#[derive(Debug, PartialEq)]
-pub(super) struct SlotSettings {
-    framework_id: String,
-    user: String,
-    share: Allocation,
-    info: Option<v1::ContainerInfo>,
-    message: LaunchMessage,
-}
-
-/// A terminated container that a task with the same settings may succeed.
-#[derive(Debug)]
-pub(super) struct IdleSlot {
-    pub(super) container_id: String,
-    settings: Box<SlotSettings>,
-}
-
-impl SlotSettings {
-    /// Returns `None` unless the container is a confined command task that holds nothing which its cleanup must release at
-    /// once, such as a GPU, a persistent volume or a mounted secret.
-    fn of(container: &ContainerLaunch) -> Option<Self> {
-        let ContainerLaunch { task, parent, user, share, info, message, .. } = container;
-        let is_plain =
-            |it: &v1::Resource| matches!(&*it.name, "cpus" | "mem" | "disk") && it.disk.is_none();
-        let is_eligible = message.is_confined
-            && parent.is_none()
-            && share.resources.iter().all(is_plain)
-            && message.mounts.is_empty()
-            && message.secret_mounts.is_empty();
-        Some(Self {
-            framework_id: task.as_ref().filter(|_| is_eligible)?.framework_id.clone(),
-            user: user.clone(),
-            share: share.clone(),
-            info: info.clone(),
-            message: message.clone(),
-        })
-    }
-}
 
 impl Transition<'_> {
     /// Returns the slot of a container that is about to be launched.

@@ -7,26 +7,12 @@ use container_model::{Options, Parameter};
 use protocol::v1;
 use task_launch::Form;
 
-use super::leave::LEAVING_GRACE_MAX;
-use super::{Settings, Transition};
-use crate::state::Executor;
+use super::Settings;
 
 /// Kill grace period of a task without a kill policy.
 pub(super) const DEFAULT_KILL_GRACE: Duration = Duration::from_secs(3);
 /// Docker's default, which services and jobs with an image get instead.
 pub(super) const IMAGE_KILL_GRACE: Duration = Duration::from_secs(10);
-
-impl Transition<'_> {
-    /// Returns the grace period between SHUTDOWN and the kill. It is capped while the agent drains or unregisters.
-    pub(super) fn shutdown_grace(&self, executor: &Executor) -> Duration {
-        let own = executor.info.shutdown_grace_period.as_ref();
-        let own = own.copied().map_or(self.settings.shutdown_grace, duration);
-        let drain = self.live.draining.config.as_ref();
-        let max = drain.and_then(|config| config.max_grace_period).map(duration);
-        let max = max.or(self.live.leaving.is_some().then_some(LEAVING_GRACE_MAX));
-        max.map_or(own, |max| own.min(max))
-    }
-}
 
 /// Converts a wire duration. A negative one, which the master rejects, becomes zero.
 pub(super) fn duration(info: v1::DurationInfo) -> Duration {

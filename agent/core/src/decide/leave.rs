@@ -8,18 +8,30 @@ use agent_model::keys::ExecutorKey;
 use protocol::agents::{Refused, Unregister, from_agent};
 use protocol::v1;
 
+use super::grace::duration;
 use super::live::{Departure, Termination, Unregistration};
 use super::{Effect, StopReason, Timer, Transition};
+use crate::state::Executor;
 use crate::state::event::Event;
 
 /// How long an agent waits for the master to confirm its unregistration.
 const UNREGISTRATION_TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum shutdown grace period of its executors.
-pub(super) const LEAVING_GRACE_MAX: Duration = Duration::from_secs(300);
+const LEAVING_GRACE_MAX: Duration = Duration::from_secs(300);
 /// How long it waits for cleanup after its last executor. A network plugin may take a minute.
 const CLEANING_LIMIT: Duration = Duration::from_secs(120);
 
 impl Transition<'_> {
+    /// Returns the grace period between SHUTDOWN and the kill. It is capped while the agent drains or unregisters.
+    pub(super) fn shutdown_grace(&self, executor: &Executor) -> Duration {
+        let own = executor.info.shutdown_grace_period.as_ref();
+        let own = own.copied().map_or(self.settings.shutdown_grace, duration);
+        let drain = self.live.draining.config.as_ref();
+        let max = drain.and_then(|config| config.max_grace_period).map(duration);
+        let max = max.or(self.live.leaving.is_some().then_some(LEAVING_GRACE_MAX));
+        max.map_or(own, |max| own.min(max))
+    }
+
     /// Unregisters the agent (SIGUSR1). It exits after its last container.
     pub(super) fn unregister(&mut self) {
         if self.live.leaving.is_some() {

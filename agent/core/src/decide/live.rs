@@ -16,7 +16,7 @@ use protocol::v1::{self, executor};
 use super::check::CheckState;
 use super::client_container::Reply;
 use super::discard::{Relaunch, Removal};
-use super::framework_slots::{IdleSlot, SlotSettings};
+use super::slot_settings::{IdleSlot, SlotSettings};
 use super::volumes::LiveVolumes;
 use super::{ContainerResponse, Shortage, StopReason};
 use crate::outlet::Outlet;

@@ -33,6 +33,7 @@ mod replicas;
 mod resources;
 mod session;
 mod shutdown;
+mod slot_settings;
 mod slots;
 mod status;
 mod subscribe;

@@ -7,13 +7,10 @@ use scheduler_core::State;
 use statemachine::agent::Agent;
 
 use super::settings;
+use crate::service::checked_hosts::Requirements;
 use crate::service::master::Master;
 
 const MISSING: &str = "backups and restores need restic; install the package of that name";
-
-/// Every host needs restic, and the repository can require a release of it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Requirements(Option<Requirement>);
 
 /// Returns what the repository and its credentials require of restic, if backups are on.
 pub(crate) fn requirements(master: &Master, state: &State) -> Option<Requirements> {

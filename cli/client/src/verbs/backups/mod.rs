@@ -209,9 +209,14 @@ pub async fn read(leader: &Leader, path: Option<&str>) -> anyhow::Result<Overvie
 
 /// Warns if data under a path has no backup on another disk. Not every client that deploys may read the backups.
 pub(super) async fn warn_of_exposure(leader: &Leader, path: &str) {
-    if let Some(exposure) = read(leader, Some(path)).await.ok().and_then(|it| it.exposure) {
+    if let Some(exposure) = exposure(leader, path).await {
         say(&format!("warning: {exposure}"));
     }
+}
+
+/// Describes the data below a path that has no backups.
+pub(super) async fn exposure(leader: &Leader, path: &str) -> Option<String> {
+    read(leader, Some(path)).await.ok()?.exposure
 }
 
 fn print_key(key: Option<&str>, json: bool) -> anyhow::Result<()> {

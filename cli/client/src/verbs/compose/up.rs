@@ -21,7 +21,7 @@ use super::waits::{await_removal, wait_until_healthy, warn_of_missing_instances}
 use super::{checkout, releases};
 use crate::client::Leader;
 use crate::say::say;
-use crate::verbs::backups::{unkept, warn_of_exposure};
+use crate::verbs::backups::{exposure, unkept, warn_of_exposure};
 use crate::verbs::ingress::report::announce;
 use crate::verbs::operation;
 use crate::verbs::service::{WaitFlags, ensure_allowed};
@@ -244,15 +244,22 @@ impl Up {
     ) -> anyhow::Result<ExitCode> {
         let ids: Vec<&str> = services.iter().map(|it| it.id.as_str()).collect();
         let (reads, group) = (&leader.caching(), deployed.names.group());
-        let routed = services.iter().filter(|it| !it.template().routes.is_empty());
-        let announcements = stream::iter(routed)
-            .for_each_concurrent(CONCURRENT_READS_MAX, |it| announce(reads, &it.id));
-        let (is_stale, unused, (), ()) = tokio::join!(
+        let routed = || services.iter().filter(|it| !it.template().routes.is_empty());
+        let ingress =
+            stream::iter(routed()).for_each_concurrent(CONCURRENT_READS_MAX, async |it| {
+                drop(reads.call(routes::INGRESS.query("service", &it.id)).await);
+            });
+        // The last two only fill the cache, so that their lines appear in a fixed order.
+        let (is_stale, unused, (), _) = tokio::join!(
             Box::pin(warn_of_skipped_edits(reads, &group, services)),
             Box::pin(warn_of_unused_data(reads, &group, &ids)),
-            Box::pin(announcements),
-            Box::pin(warn_of_exposure(reads, &group)),
+            Box::pin(ingress),
+            Box::pin(exposure(reads, &group)),
         );
+        for it in routed() {
+            announce(reads, &it.id).await;
+        }
+        Box::pin(warn_of_exposure(reads, &group)).await;
         let is_stale = unused.and(is_stale)?;
         if is_stale && !self.allow_skipped_edits {
             bail!(
