@@ -30,8 +30,8 @@ const LAYERS: &[(&str, &str)] = &[
     ("scheduler/marathon", "schema definition views api events"),
     (
         "scheduler/admission",
-        "text json error schema http permissions task_access context identity network definition autoscale failover restate rules launchable \
-         harmless confinement sharing reader intent membership access secrets images data slots references frameworks",
+        "text json error schema http permissions task_access context identity network definition autoscale failover restate rules \
+         launchable harmless confinement sharing reader intent membership access secrets images data slots references frameworks",
     ),
     ("scheduler/routes", "types route endpoint table members openapi"),
     ("scheduler/api", "views handlers dispatch change"),
