@@ -32,7 +32,7 @@ A rolling upgrade spans one release. It is rejected before any host changes if a
 feature level is older than the previous release.
 
 Examples:
-  mesolith node upgrade mesolith_0.5.0_amd64.deb
+  mesolith node upgrade mesolith_0.6.0_amd64.deb
   mesolith node upgrade --user admin --skip host7    # installs this executable";
 
 /// Install a package on each host over SSH, one at a time, and restart its daemons
