@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use agent_channel::rpc::{Encoded, TOKEN_HEADER, open_feed};
-use agent_channel::{Feed, Reports, codec};
+use agent_channel::{Clock, Feed, Reports, codec};
 use protocol::rpc;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::WatchStream;
@@ -30,7 +30,9 @@ async fn watch(
 ) -> Result<(), Status> {
     let mut sent = Reports::default();
     let reports = WatchStream::new(feed.reports()).map(move |all: Reports| {
-        let changed = all.changed_since(&sent);
+        let mut changed = all.changed_since(&sent);
+        // The leader takes the time of its arrival for that of the reading.
+        changed.clock = changed.clock.map(|_| Clock::read());
         sent = all;
         codec::encode_reports(changed)
     });

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use futures::StreamExt;
@@ -149,31 +148,23 @@ async fn hosts(master: &Master, query: &Query) -> Option<Hosts> {
         return None;
     }
     let (machines, name) = (master.committed.machines(), short_name(&query.name));
-    let (state, [is_known, is_routed]) = (&machines.scheduler, <[AtomicBool; 2]>::default());
-    let note = |workload: &str| {
-        if !selects(&name, workload) {
-            return false;
-        }
-        is_known.store(true, Ordering::Relaxed);
-        if workload.starts_with('/') && !is_framework(workload) {
-            // The routes of a removed service are unknown.
-            let service = workload.parse().ok().and_then(|id| state.service(&id));
-            let has_routes = service.is_none_or(|it| {
-                it.versions.values().any(|own| !own.spec.template.routes.is_empty())
-            });
-            is_routed.fetch_or(has_routes, Ordering::Relaxed);
-        }
-        true
-    };
+    let (state, is_selected) = (&machines.scheduler, |workload: &str| selects(&name, workload));
+    let found = workload_hosts::find(master, Time(query.since), is_selected).await?;
     // These also include the workloads that have never run.
-    for workload in
-        state.services.keys().map(Path::as_str).chain(state.jobs.keys().map(|name| &**name))
-    {
-        note(workload);
-    }
-    let used = workload_hosts::find(master, Time(query.since), note).await?;
+    let defined = state.services.keys().map(Path::as_str).chain(state.jobs.keys().map(|it| &**it));
+    let workloads: Vec<&str> = defined
+        .filter(|it| is_selected(it))
+        .chain(found.workloads.iter().map(|it| &**it))
+        .collect();
+    let mut services = workloads.iter().filter(|it| it.starts_with('/') && !is_framework(it));
+    // The routes of a removed service are unknown.
+    let is_routed = services.any(|id| {
+        let service = id.parse().ok().and_then(|id| state.service(&id));
+        service
+            .is_none_or(|it| it.versions.values().any(|own| !own.spec.template.routes.is_empty()))
+    });
     // Any other name is that of an instance, or of another framework's executor.
-    is_known.into_inner().then(|| Hosts { used, is_routed: is_routed.into_inner() })
+    (!workloads.is_empty()).then_some(Hosts { used: found.agents, is_routed })
 }
 
 fn agents(snapshot: &Snapshot, host: &str, hosts: Option<Hosts>) -> Vec<Arc<Agent>> {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use agent_channel::{Reports, Select};
 use ingress::config::{AGENTS_KEY, KEY_PREFIX};
@@ -206,7 +207,7 @@ impl Hub {
     /// Records the reports that a stream has delivered.
     pub(crate) fn receive(&self, agent: AgentId, stream: u64, mut reports: Reports) {
         if let Some(clock) = &mut reports.clock {
-            clock.received_ms = Some(crate::config::clock::wall().0);
+            clock.taken_at = Some(Instant::now());
         }
         let mut feeds = lock(&self.feeds);
         // Listeners read the reports under the same lock, so they cannot miss the merge.

@@ -19,12 +19,12 @@ const UNUSED_PAUSE: Duration = Duration::from_millis(100);
 /// The pause after a leadership, or after an update that panicked.
 const RESTART_PAUSE: Duration = Duration::from_millis(100);
 
-fn sources() -> Vec<Box<dyn Source>> {
+fn sources(master: &Master) -> Vec<Box<dyn Source>> {
     vec![
-        Box::new(super::network::source::NetworkSource::default()),
+        Box::new(super::network::source::NetworkSource::new(master)),
         Box::new(super::ingress::source::IngressSource::default()),
         Box::new(super::log_shipping::ShippingSource::default()),
-        Box::new(super::usage::UsageSource::default()),
+        Box::new(super::usage::UsageSource::new(master)),
     ]
 }
 
@@ -40,7 +40,7 @@ pub(crate) fn spawn(master: Arc<Master>) -> AbortOnDropHandle<()> {
 }
 
 async fn publish(master: &Arc<Master>, term: u64) {
-    let (mut sources, mut applied) = (sources(), master.committed.listen());
+    let (mut sources, mut applied) = (sources(master), master.committed.listen());
     while master.leadership.now() == LeaderStatus::Leading(term) {
         applied = applied.resubscribe();
         let (own, began) = (master.clone(), Instant::now());

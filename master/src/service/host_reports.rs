@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError};
 
+use agent_channel::{Clock, Reports};
 use controllers::conditions::{AgentReport, BrokenLink, Findings, HostReports};
 use controllers::network::{changed, encryption};
 use scheduler_core::volumes::restore::may_lack_events;
@@ -87,9 +88,13 @@ impl Checked {
 
 /// Returns whether an agent reports something that a change elsewhere can turn into a problem.
 fn has_latent_problem(master: &Master, agent: AgentId) -> bool {
-    let feed = &master.feed;
-    feed.report(agent, |all| &all.links).is_some_and(|it| !it.broken.is_empty())
-        || feed.report(agent, |all| &all.kept).is_some_and(|it| !it.is_empty())
+    let is_latent = |all: &Reports| {
+        Some(
+            all.links.as_ref().is_some_and(|it| !it.broken.is_empty())
+                || all.kept.as_ref().is_some_and(|it| !it.is_empty()),
+        )
+    };
+    master.feed.read(agent, is_latent) == Some(true)
 }
 
 fn gather(master: &Master, state: &State, agents: &[&Agent]) -> HostReports {
@@ -116,7 +121,9 @@ fn gather(master: &Master, state: &State, agents: &[&Agent]) -> HostReports {
             encrypted_links,
             memory_shortage: feed.report(id, |all| &all.memory_shortage),
             disk_shortage: feed.report(id, |all| &all.disk_shortage),
-            clock: feed.report(id, |all| &all.clock).map(|clock| clock.fault().unwrap_or_default()),
+            clock: feed
+                .report(id, |all| &all.clock)
+                .map(|clock| clock.fault(&Clock::read()).unwrap_or_default()),
             record: feed.report(id, |all| &all.host),
             log_shipping: feed.report(id, |all| &all.log_shipping),
             proxy: feed.report(id, |all| &all.ingress).map(|report| report.problems),

@@ -13,12 +13,20 @@ use super::feed_source::Source;
 use super::master::Master;
 use crate::quorum::replica::Machines;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct UsageSource {
     is_published: bool,
-    reported: Option<watch::Receiver<()>>,
+    reported: watch::Receiver<()>,
     /// The reports of the agents on which a namespace uses memory, and those on which one uses disk space.
     reports: [Vec<(AgentId, Report)>; 2],
+}
+
+impl UsageSource {
+    pub(crate) fn new(master: &Master) -> Self {
+        let mut reported = master.feed.reported(|all| all.memory.is_some() || all.disk.is_some());
+        reported.mark_changed();
+        Self { is_published: false, reported, reports: Default::default() }
+    }
 }
 
 impl Source for UsageSource {
@@ -27,11 +35,7 @@ impl Source for UsageSource {
     }
 
     fn update(&mut self, master: &Master, machines: &Machines, table: &mut Table) {
-        let is_first = self.reported.is_none();
-        let reported = self.reported.get_or_insert_with(|| {
-            master.feed.reported(|all| all.memory.is_some() || all.disk.is_some())
-        });
-        if reported.borrow_and_update().has_changed() || is_first {
+        if self.reported.borrow_and_update().has_changed() {
             self.reports =
                 [master.feed.reports(|all| &all.memory), master.feed.reports(|all| &all.disk)];
             self.reports.iter_mut().for_each(|all| all.retain(|(_, report)| !report.is_empty()));

@@ -35,15 +35,22 @@ const WAIT_MAX: Duration = Duration::from_secs(1);
 /// A master's index, once a read has needed it.
 pub(crate) type Cache = Arc<Mutex<Option<Index>>>;
 
-/// Returns the registered agents that can have data about the selected workloads from `since` on. A workload is a service,
-/// a job or a namespace's framework, by its name in the logs.
+/// The selected workloads that have run, and the registered agents that can have data about them.
+#[derive(Debug)]
+pub(crate) struct Found {
+    pub(crate) workloads: Vec<Arc<str>>,
+    pub(crate) agents: BTreeSet<AgentId>,
+}
+
+/// Finds the hosts of the selected workloads from `since` on. A workload is a service, a job or a namespace's framework,
+/// by its name in the logs.
 ///
 /// Returns `None` if any agent can, because the journal lacks a part of that period or has not been read yet.
 pub(crate) async fn find(
     master: &Master,
     since: Time,
     selects: impl Fn(&str) -> bool,
-) -> Option<BTreeSet<AgentId>> {
+) -> Option<Found> {
     let (machines, now) = (master.committed.machines(), master.now());
     let (last, first) = (machines.cluster.index, master.journal.status().first_index);
     let (cache, work_dir) =
@@ -64,7 +71,9 @@ pub(crate) async fn find(
     };
     let index = tokio::time::timeout(WAIT_MAX, updated).await.ok()??;
     let since = Time(since.0.max(now.0.saturating_sub(RETENTION_MS)).saturating_sub(MARGIN_MS));
-    index.as_ref().filter(|it| it.last >= last)?.agents(&machines.cluster.state, since, selects)
+    let index = index.as_ref().filter(|it| it.last >= last)?;
+    let workloads: Vec<_> = index.workloads.keys().filter(|name| selects(name)).cloned().collect();
+    Some(Found { agents: index.agents(&machines.cluster.state, since, &workloads)?, workloads })
 }
 
 /// Adds the entries up to `last` to an index, or to a new one.
@@ -212,13 +221,12 @@ impl Index {
         &self,
         state: &State,
         since: Time,
-        selects: impl Fn(&str) -> bool,
+        workloads: &[Arc<str>],
     ) -> Option<BTreeSet<AgentId>> {
         if since < self.began {
             return None;
         }
-        let stays =
-            self.workloads.iter().filter(|(name, _)| selects(name)).flat_map(|(_, stays)| stays);
+        let stays = workloads.iter().filter_map(|name| self.workloads.get(name)).flatten();
         let used =
             stays.filter(|(_, stay)| stay.running > 0 || stay.ended >= since).map(|(id, _)| id);
         let is_present =
@@ -264,8 +272,7 @@ mod tests {
         for task in ["ct~1~0~sum~1.0", "ct~1~0~sum~1.1", "ct~1~0~sum~1.1"] {
             index.end(&key(task), Time(20));
         }
-        let hosts =
-            |index: &Index, since| index.agents(&world.state, Time(since), |name| name == "sum");
+        let hosts = |index: &Index, since| index.agents(&world.state, Time(since), &["sum".into()]);
         assert_eq!(
             [9, 20, 21].map(|since| hosts(&index, since)),
             [None, Some([a, b].into()), Some([b].into())]

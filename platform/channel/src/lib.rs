@@ -4,6 +4,7 @@
 //! standing orders, and the agent's [`Reports`].
 #![forbid(unsafe_code)]
 
+mod clock;
 pub mod codec;
 mod convert;
 mod feed;
@@ -16,6 +17,7 @@ mod stored;
 mod tests;
 mod view_file;
 
+pub use clock::Clock;
 pub use feed::Feed;
 pub use message::{FromLeader, ToLeader, Update};
-pub use reports::{Clock, Reports, Select};
+pub use reports::{Reports, Select};

@@ -1,6 +1,6 @@
 //! What an agent reports about its current state.
 
-use std::time::Duration;
+use crate::clock::Clock;
 
 /// The maximum size of one encoded report.
 pub(crate) const REPORT_BYTES_MAX: usize = 1 << 20;
@@ -62,34 +62,8 @@ reports! {
     disk_shortage: String,
     /// What the agent observes of its host.
     host: host_record::Record,
-    /// A recent reading of the agent's clock.
+    /// A reading of the agent's clock, taken when it is sent.
     clock: Clock,
-}
-
-/// A reading of an agent's clock.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Clock {
-    /// Milliseconds since the epoch.
-    pub wall_ms: u64,
-    /// The leader's clock when the reading arrived. It is not sent.
-    pub received_ms: Option<u64>,
-}
-
-impl Clock {
-    /// The interval between readings. An agent that reconnects repeats its latest, which can be this old.
-    pub const INTERVAL: Duration = Duration::from_mins(1);
-    const TOLERANCE_MS: u64 = 300_000;
-
-    /// Describes the difference from the leader's clock, if it is far off.
-    pub fn fault(&self) -> Option<String> {
-        let received_ms = self.received_ms?;
-        let side = if self.wall_ms < received_ms { "behind" } else { "ahead of" };
-        (self.wall_ms.abs_diff(received_ms) > Self::TOLERANCE_MS).then(|| {
-            format!(
-                "its clock is more than five minutes {side} the leader's; synchronize it with NTP"
-            )
-        })
-    }
 }
 
 /// Returns whether a report of this size may be sent, and logs a warning if not.
@@ -98,19 +72,4 @@ pub(crate) fn fits(kind: &str, bytes: usize) -> bool {
         tracing::warn!(kind, "cannot send a report: it exceeds {REPORT_BYTES_MAX} bytes");
     }
     bytes <= REPORT_BYTES_MAX
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_clock_that_is_far_off_is_a_fault() {
-        let fault = |minutes: u64| {
-            Clock { wall_ms: minutes * 60_000, received_ms: Some(600 * 60_000) }.fault()
-        };
-        assert!(fault(480).is_some_and(|cause| cause.contains("behind")));
-        assert!(fault(606).is_some_and(|cause| cause.contains("ahead")));
-        assert_eq!([fault(596), fault(604)], [None, None]);
-    }
 }

@@ -8,7 +8,7 @@ mod tools;
 
 use std::net::IpAddr;
 use std::sync::mpsc;
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use agent_channel::{Clock, Feed};
 use agent_config::Flags;
@@ -41,12 +41,12 @@ pub(crate) fn observe(
         kernel: kernel.trim().into(),
         ..Record::default()
     };
-    let mut read_at = None::<Instant>;
+    let mut reported = Clock::default();
     repeat("observe-host", move || {
-        if read_at.is_none_or(|at| at.elapsed() >= Clock::INTERVAL) {
-            read_at = Some(Instant::now());
-            let wall_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
-            feed.report(|all| &mut all.clock, &Clock { wall_ms, received_ms: None });
+        let clock = Clock::read();
+        if reported.is_outdated(&clock) {
+            reported = clock;
+            feed.report(|all| &mut all.clock, &reported);
         }
         if tools.refresh() {
             record.tools = tools.versions();

@@ -222,7 +222,8 @@ async fn candidates(
         return Some(cursor.agents.keys().copied().map(AgentId).collect());
     }
     let since = Time(request.query.since.unwrap_or(0) / 1000);
-    workload_hosts::find(master, since, |workload| request.since(workload).is_some()).await
+    let selects = |workload: &str| request.since(workload).is_some();
+    Some(workload_hosts::find(master, since, selects).await?.agents)
 }
 
 /// Lists the agents that can have lines, by number.

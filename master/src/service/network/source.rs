@@ -29,7 +29,6 @@ use crate::service::master::Master;
 const HOSTS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The state that the table reflects.
-#[derive(Default)]
 pub(crate) struct NetworkSource {
     state: State,
     cluster: statemachine::State,
@@ -38,7 +37,7 @@ pub(crate) struct NetworkSource {
     jobs: BTreeSet<JobName>,
     hosts_at: Option<Instant>,
     hosts: Option<HostInputs>,
-    statuses: Option<watch::Receiver<()>>,
+    statuses: watch::Receiver<()>,
 }
 
 /// What the entries of hosts and of link tests were built from, besides the agents' statuses.
@@ -84,10 +83,7 @@ impl Source for NetworkSource {
                 addresses: master.addresses(),
                 masters: links::master_targets(master, machines),
             };
-            let statuses = self
-                .statuses
-                .get_or_insert_with(|| master.feed.reported(|all| all.network.is_some()));
-            if statuses.borrow_and_update().has_changed()
+            if self.statuses.borrow_and_update().has_changed()
                 || has_other_hosts
                 || self.hosts.as_ref() != Some(&inputs)
             {
@@ -115,6 +111,18 @@ impl Source for NetworkSource {
 }
 
 impl NetworkSource {
+    pub(crate) fn new(master: &Master) -> Self {
+        Self {
+            state: State::default(),
+            cluster: statemachine::State::default(),
+            services: BTreeSet::new(),
+            jobs: BTreeSet::new(),
+            hosts_at: None,
+            hosts: None,
+            statuses: master.feed.reported(|all| all.network.is_some()),
+        }
+    }
+
     fn update_workloads(&mut self, states: States<'_>, table: &mut Table) {
         let (before, after) = (&self.state, states.scheduler);
         let (old, new) = (&before.platform, &after.platform);

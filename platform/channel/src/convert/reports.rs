@@ -74,7 +74,7 @@ entries!(task_usage::load::Excesses => ExcessReport);
 entries!(task_usage::Report => UsageReport);
 fields!(task_usage::Usage => NamespaceUsage { used, excesses, layers, requeueable });
 
-fields!(crate::Clock => ClockReport { wall_ms } local received_ms);
+fields!(crate::Clock => ClockReport { wall_ms } local taken_at);
 fields!(host_record::Record => HostRecord {
     architecture, kernel, tools, has_kernel_wireguard, memory_mb, swap_mb, ports, routes, data_paths, shortfalls
 });

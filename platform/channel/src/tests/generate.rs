@@ -347,7 +347,7 @@ impl Generator {
             memory: self.maybe(Self::usage),
             disk: self.maybe(Self::usage),
             log_shipping: self.maybe(Self::text),
-            clock: self.maybe(|any| crate::Clock { wall_ms: any.long(), received_ms: None }),
+            clock: self.maybe(|any| crate::Clock { wall_ms: any.long(), taken_at: None }),
             ..Reports::default()
         }
     }

@@ -3,7 +3,7 @@
 //! A change appears because of the object that it is about, whatever its kind.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use event_log::incidents::{Incident, Report};
@@ -14,7 +14,7 @@ use platform_state::conditions::Code;
 use platform_state::webhooks::Severity;
 use scheduler_core::Event;
 use scheduler_core::model::{Path, Service};
-use statemachine::{AgentId, Time};
+use statemachine::Time;
 
 use super::conditions;
 use super::dependencies::Graph;
@@ -68,7 +68,6 @@ struct Reader<'r, 's> {
     report: &'r Report,
     has_values: bool,
     budget: usize,
-    agents: BTreeMap<&'s str, Vec<AgentId>>,
 }
 
 pub(super) fn add(
@@ -77,14 +76,10 @@ pub(super) fn add(
     items: &mut [Incident],
     has_values: bool,
 ) -> Found<()> {
-    let mut agents = BTreeMap::<&str, Vec<AgentId>>::new();
-    for agent in search.newest.cluster.agents.values() {
-        agents.entry(&agent.description.hostname).or_default().push(agent.id);
-    }
     let is_failure = |it: &&mut Incident| it.code().is_some_and(|code| !code.is_risk());
     let items = items.iter_mut().filter(is_failure).take(TIMELINES_MAX);
     let items: Vec<_> = items.map(|item| (Surroundings::of(search, graph, item), item)).collect();
-    let mut reader = Reader { search, report, has_values, budget: ENTRIES_MAX, agents };
+    let mut reader = Reader { search, report, has_values, budget: ENTRIES_MAX };
     let subjects: BTreeSet<_> =
         items.iter().flat_map(|(around, _)| reader.change_topics(around)).collect();
     reader.search.look_up(subjects)?;
@@ -163,9 +158,9 @@ impl Reader<'_, '_> {
     }
 
     fn host_topics(&self, around: &Surroundings) -> Vec<Subject> {
-        let agents =
-            around.hosts.iter().filter_map(|host| self.agents.get(host.as_str())).flatten();
-        agents.map(|agent| Topic::Host(*agent).into()).collect()
+        let agents = self.search.newest.cluster.agents.values();
+        let named = agents.filter(|it| around.hosts.contains(&*it.description.hostname));
+        named.map(|agent| Topic::Host(agent.id).into()).collect()
     }
 
     fn change_topics(&self, around: &Surroundings) -> Vec<Subject> {

@@ -1,7 +1,6 @@
 //! What an emulated agent serves besides its session: a feed with the reports of an idle host, and empty logs and samples.
 
 use std::sync::LazyLock;
-use std::time::UNIX_EPOCH;
 
 use agent_channel::rpc::{Encoded, TOKEN_HEADER, open_feed};
 use agent_channel::{Clock, Reports, codec};
@@ -35,8 +34,7 @@ pub(crate) async fn open(
 }
 
 fn reading() -> Reports {
-    let wall_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
-    Reports { clock: Some(Clock { wall_ms, received_ms: None }), ..Reports::default() }
+    Reports { clock: Some(Clock::read()), ..Reports::default() }
 }
 
 #[expect(
