@@ -1,7 +1,9 @@
 """Two teams run databases and arrays beside a Mesos framework on five managed hosts, while faults and operations arrive.
-A third has a database that fails over, a service that scales with its load, and an array that borrows idle CPUs.
+The first also runs etcd. A third has a database that fails over, a service that scales with its load, and an array that borrows
+idle CPUs. A fourth runs its own framework.
 
-Ledgers outside the cluster check that no acknowledged commit is lost unreported, no volume has two writers, and the shares are fair.
+Ledgers outside the cluster check that no acknowledged write is lost unreported, no volume has two writers, no framework's task starts
+twice, and no tenant starves.
 The hosts must retain no more after the second half than after the first. `SOAK_MINUTES` is the duration, by default 60.
 """
 
@@ -9,6 +11,7 @@ import contextlib
 import itertools
 import os
 import shutil
+import subprocess
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -19,20 +22,24 @@ from daemons import wait
 from data_loss.ledger import Ledger
 from data_loss.site import WEB, Site, hosts_with
 from docker_run.images import save_all
+from member_sets.shutdown import start_site
 from soak import failover, leaks, scaling
 from soak.batch import Batch
-from soak.faults import FAULTS, OPERATIONS, drain, lose_holder, rotate_ca
+from soak.faults import FAULTS, OPERATIONS, drain, fail_over, rotate_ca
+from soak.ledger import RECOVERY_SECONDS, SoakLedger
 from soak.machines import own_disks
+from soak.store import MEMBERS, ReplicatedStore
+from soak.team_framework import TeamFramework
 from soak.writers import single_writers
 
 from scenarios.backups_proof import SERVICES
 
-RECOVERY_SECONDS = 400
+DATABASES = 5
 # A master caches its open segment. One of the default size would still be growing after the first half.
 JOURNAL = dict.fromkeys(["MESOLITH_JOURNAL_SEGMENT_BYTES", "MESOLITH_JOURNAL_SNAPSHOT_BYTES"], str(1 << 20))
-# Its reservations are lent.
+# Its reservations are lent. A drain would be rejected if a replica had to move to a host that is full of batch work.
 IDLE = {"image": "plain", "command": "sleep 86400", "stop_grace_period": "0s"}
-IDLE["deploy"] = {"replicas": 2, "resources": {"reservations": {"cpus": "3"}}}
+IDLE["deploy"] = {"mode": "global", "resources": {"reservations": {"cpus": "3"}}}
 
 
 def deploy(team: Site, database: str) -> Ledger:
@@ -41,7 +48,7 @@ def deploy(team: Site, database: str) -> Ledger:
     (team.hosts.directory / project / "password").write_text("secret")
     services = {database: SERVICES[database], "web": WEB | {"x-mesolith": {"ingress": name}}}
     team.up(project, services, [database, "sqlite"], secrets={"password": {"file": "password"}})
-    return team.ledger(database, "sqlite", name=name)
+    return team.ledger(database, "sqlite", name=name, kind=SoakLedger)
 
 
 def deploy_guest(team: Site) -> Ledger:
@@ -83,44 +90,74 @@ def play(site: Site, operation: Callable | None, fault: Callable | None, rng: Ra
         succeed(site, *words)
     if operation is drain:
         succeed(site, "agent", "reactivate", words[-1])
-    wait("all agents", lambda: time.sleep(1) or active_agents(site) == len(site.members), RECOVERY_SECONDS)
+    await_agents(site)
     if operation is rotate_ca:
         shutil.copy(site.members[0].work_dir / "node/ca.pem", site.environment["LIBPROCESS_SSL_CA_FILE"])
 
 
-def active_agents(site: Site) -> int:
-    assert all(it.check_alive() for it in site.members)
-    return site.admin("agent", "list", check=False).stdout.count(" ACTIVE ")
+def await_agents(site: Site) -> None:
+    def are_active() -> bool:
+        time.sleep(1)
+        assert all(it.check_alive() for it in site.members)
+        return site.admin("agent", "list", check=False).stdout.count(" ACTIVE ") == len(site.members)
+
+    wait("all agents", are_active, RECOVERY_SECONDS)
 
 
 def await_commits(team: Site, ledger: Ledger) -> None:
     """Prints the application's logs after a failure, because the hosts' disks are not kept."""
     try:
-        ledger.await_commits(RECOVERY_SECONDS)
+        ledger.await_commits()
     except AssertionError:
         logs = team.compose(f"{team.namespace}-bank", "logs", "--tail=40", check=False)
         print(ledger.acknowledged, logs.stdout, logs.stderr)
         raise
 
 
-def run_half(ledgers: dict[Site, Ledger], batch: Batch, schedule: Iterator, rng: Random) -> None:
+@contextlib.contextmanager
+def diagnosis(site: Site) -> Iterator[None]:
+    """Prints the cluster's state after a failure, while its daemons still run."""
+    try:
+        yield
+    except Exception:
+        for command in ("conditions", "operation list --all", "service list", "agent list", "backup status"):
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                result = site.admin(*command.split(), check=False, timeout=60)
+                print(f"$ mesolith {command}\n{result.stdout}{result.stderr}", flush=True)
+        raise
+
+
+def run_half(ledgers: dict[Site, Ledger], batch: Batch, others: list[ReplicatedStore | TeamFramework], schedule: Iterator,
+             rng: Random) -> None:
     """Ends with idle hosts."""
     site, end = next(iter(ledgers)), time.monotonic() + float(os.environ.get("SOAK_MINUTES", "60")) * 30
+
+    def await_recovery() -> None:
+        for team, ledger in ledgers.items():
+            await_commits(team, ledger)
+        for other in others:
+            other.await_recovery()
+        # This process adopts the orphans of all hosts.
+        reap()
+
     with contextlib.ExitStack() as loads:
-        loads.enter_context(single_writers(5))
+        loads.enter_context(single_writers(DATABASES + MEMBERS))
         for team, ledger in ledgers.items():
             team.compose(f"{team.namespace}-bank", "start")
             loads.enter_context(ledger.load())
-        loads.enter_context(batch.load())
+        for other in (*others, batch):
+            loads.enter_context(other.load())
         loads.enter_context(scaling.visitors(site))
         failover.await_protection(site)
-        for operation, fault in itertools.chain([(None, lose_holder)], itertools.takewhile(lambda _: time.monotonic() < end, schedule)):
+        fail_over(site)
+        await_agents(site)
+        await_recovery()
+        for count in itertools.count():
+            if count and time.monotonic() > end:
+                break
             # Each round has its own generator, because some choices depend on the placement.
-            play(site, operation, fault, Random(rng.random()))
-            for team, ledger in ledgers.items():
-                await_commits(team, ledger)
-            # This process adopts the orphans of all hosts.
-            reap()
+            play(site, *next(schedule), Random(rng.random()))
+            await_recovery()
     for team, ledger in ledgers.items():
         site.step(f"{team.namespace} has {ledger.check(ledger.acknowledged, ledger.acknowledged)}")
         if isinstance(ledger, failover.LossyLedger):
@@ -129,19 +166,19 @@ def run_half(ledgers: dict[Site, Ledger], batch: Batch, schedule: Iterator, rng:
 
 
 def run(mesolith: str, rng: Random) -> None:
-    with hosts_with(mesolith, 5, "postgres", "mariadb", "site") as hosts, own_disks(hosts):
+    with hosts_with(mesolith, 5, "postgres", "mariadb", "site", "etcd") as hosts, own_disks(hosts):
         save_all(hosts.registry)
         hosts.environment |= JOURNAL
-        site = Site(hosts, hosts.all, masters=3)
+        site = start_site(hosts)
         site.timeout = RECOVERY_SECONDS
-        other, guest = site.add_team("other", "bob"), site.add_team("guest", "eve")
+        other, guest, lab = site.add_team("other", "bob"), site.add_team("guest", "eve"), site.add_team("lab", "lea")
         site.admin("backup", "enable", hosts.directory / "repository")
         ledgers = {site: deploy(site, "postgres"), other: deploy(other, "mariadb"), guest: deploy_guest(guest)}
-        batch, schedule = Batch([site, other], guest), rounds(Random(rng.random()))
-        with batch.client:
-            run_half(ledgers, batch, schedule, rng)
+        store, batch, schedule = ReplicatedStore(site), Batch([site, other], guest), rounds(Random(rng.random()))
+        with batch.client, diagnosis(site):
+            run_half(ledgers, batch, [store, TeamFramework(lab, "first")], schedule, rng)
             footprint = leaks.baseline(hosts)
-            run_half(ledgers, batch, schedule, rng)
+            run_half(ledgers, batch, [store, TeamFramework(lab, "second")], schedule, rng)
             leaks.check(hosts, footprint)
         masters = hosts.masters()
         for host in masters:

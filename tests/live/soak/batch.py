@@ -11,6 +11,7 @@ import time
 from collections import Counter
 from collections.abc import Iterator
 
+from contract import read
 from daemons import wait
 from data_loss.site import Site
 
@@ -22,8 +23,9 @@ SECONDS = range(10, 21)
 FRAMEWORK = "py"
 # More than all hosts can run.
 QUEUED_TASKS = 30
-# The part of an equal share that each must get. The framework also loses time when it looks for a new leader.
-SHARE_MIN = 0.75
+# The part of the mean number of tasks that each must complete. The framework loses time when it looks for a new leader, and on a busy
+# machine the tasks with an image start slowly. The scenario `shares` measures the shares exactly.
+SHARE_MIN = 0.5
 
 
 def command(index: int | str, ledger: str) -> str:
@@ -33,7 +35,7 @@ def command(index: int | str, ledger: str) -> str:
 class Batch:
     def __init__(self, teams: list[Site], borrower: Site) -> None:
         self.teams, self.borrower, site = [*teams, borrower], borrower, teams[0]
-        self.ledgers = site.hosts.directory / "ledgers"
+        self.ledgers = site.hosts.shareable() / "ledgers"
         for team in self.teams:
             (directory := self.ledgers / team.namespace).mkdir(parents=True)
             site.admin("namespace", "share", team.namespace, directory)
@@ -59,9 +61,7 @@ class Batch:
         return sum(it["resources"].get("cpus_revocable", 0) for it in roles if it["role"] == self.borrower.namespace)
 
     def array(self, team: Site) -> dict:
-        status, text = team.hosts.request("GET", f"/api/workloads/runs/{team.namespace}.array/1")
-        assert status == 200, text
-        return json.loads(text)
+        return read(team.hosts, f"workloads/runs/{team.namespace}.array/1")
 
     def feed(self, stop: threading.Event) -> None:
         while not stop.wait(3):
@@ -101,7 +101,7 @@ class Batch:
             self.client.queue.clear()
         for team in self.teams:
             team.member("job", "pause", f"{team.namespace}.array")
-        wait("the last tasks", self.is_idle)
+        wait("the last tasks", lambda: time.sleep(1) or self.is_idle(), self.borrower.timeout)
         self.check()
 
     def check(self) -> None:

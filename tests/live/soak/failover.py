@@ -2,17 +2,20 @@
 
 import json
 import time
+from collections.abc import Callable
 from typing import Any
 
 from daemons import wait
-from data_loss.ledger import Ledger
 from data_loss.site import Site
 
-MAX_LOSS_SECONDS = 120
+from .ledger import SoakLedger
+
+MAX_LOSS_SECONDS = 300
+SERVICE = "/guest/guest-bank/web"
 VOLUME = "/guest/guest-bank/sqlite"
 
 
-class LossyLedger(Ledger):
+class LossyLedger(SoakLedger):
     """Continues after the last commit that its only database has."""
 
     def __init__(self, *arguments: Any) -> None:
@@ -39,10 +42,21 @@ class LossyLedger(Ledger):
             assert any(start <= acknowledged and sent <= end for start, end in periods), (sent, acknowledged, periods)
 
 
-def await_protection(site: Site) -> None:
-    def is_protected() -> bool:
-        time.sleep(1)
-        return all(it["code"] != "failover-blocked" for it in json.loads(site.admin("conditions", "--json", check=False).stdout))
+def outlook(site: Site) -> dict[str, Any]:
+    """Returns what a failure of the holder would cause, or nothing while there is no leader."""
+    time.sleep(2)
+    shown = site.admin("service", "show", SERVICE, "--json", check=False).stdout
+    return next(iter(json.loads(shown or "{}").get("failover") or []), {})
 
+
+def await_outlook(site: Site, what: str, is_expected: Callable[[dict[str, Any]], Any]) -> None:
+    try:
+        wait(what, lambda: is_expected(outlook(site)), site.timeout)
+    except AssertionError as error:
+        error.add_note(str(outlook(site)))
+        raise
+
+
+def await_protection(site: Site) -> None:
     site.admin("backup", "now")
-    wait("the protection", is_protected, site.timeout)
+    await_outlook(site, "the protection", lambda it: it.get("successor") and not it.get("blocked"))

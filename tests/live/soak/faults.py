@@ -28,8 +28,8 @@ def kill_daemon(site: Site, rng: Random) -> Iterator[str]:
 
 
 @contextlib.contextmanager
-def kill_database(_: Site, rng: Random) -> Iterator[str]:
-    volume, containers = rng.choice(sorted(wait("a database", writers).items()))
+def kill_database(site: Site, rng: Random) -> Iterator[str]:
+    volume, containers = rng.choice(sorted(wait("a database", writers, site.timeout).items()))
     for pids in containers.values():
         for pid in pids:
             kill(pid)
@@ -49,6 +49,13 @@ def partition(site: Site, rng: Random) -> contextlib.AbstractContextManager[str]
 
 def lose_holder(site: Site, _: Random) -> contextlib.AbstractContextManager[str]:
     return cut_off(site.owner(failover.VOLUME))
+
+
+def fail_over(site: Site) -> None:
+    """Cuts the holder off until another host has its service."""
+    with cut_off(holder := site.owner(failover.VOLUME)) as description:
+        site.step(f"{description} until its database has failed over")
+        failover.await_outlook(site, "the failover", lambda it: it.get("host") not in (None, holder.name))
 
 
 @contextlib.contextmanager
@@ -82,7 +89,7 @@ def rotate_ca(_: Site, __: Random) -> list[str]:
 OUTAGE_SECONDS = [2, 5, 10, 10, 20, 100]
 # Each fault has its possible durations.
 FAULTS = dict.fromkeys([kill_daemon, kill_database], (2, 10)) | dict.fromkeys([partition, reboot, full_disk], OUTAGE_SECONDS)
-# This is long enough for a failover.
+# This is long enough for a failover, unless the machine is busy.
 FAULTS[lose_holder] = [60]
 # These return the words of an administrator's command.
 OPERATIONS = [drain, back_up, rotate_ca]

@@ -17,6 +17,7 @@ SERVICE = {
     "command": "sh -c 'mkdir -p /www; cd /www; echo >index.html; exec httpd -f -p 8080'",
     "stop_grace_period": "0s",
     "x-mesolith": {
+        "scratch": ["/www"],
         "ingress": {"host": NAME, "port": 8080, "allow_http": True},
         "autoscale": {"min": MINIMUM, "max": MAXIMUM, "requests": 2, "scale_down_after": "20s"},
     },

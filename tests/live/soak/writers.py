@@ -10,7 +10,7 @@ from pathlib import Path
 
 from cluster import descendants, is_running
 
-PROGRAMS = ("postgres\n", "mariadbd\n", "python3\n")
+PROGRAMS = ("postgres\n", "mariadbd\n", "python3\n", "etcd\n")
 # A volume has the same id on every host.
 MOUNT = re.compile(r"/volumes/roles/(\S+) (?:/data|/var/lib/\S+) rw")
 SCAN_SECONDS = 0.5
