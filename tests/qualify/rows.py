@@ -1,12 +1,30 @@
 """The rows of the qualification. Each part is a shell script, with the variables that `Candidate` sets."""
 
-import itertools
 import subprocess
 from dataclasses import dataclass
 
-SEEDS, SEEDS_PER_PART = 10_000, 125
-# With less other work, more faults hit the same service, in a third of the time. One seed in ten has the default size.
-SIZES = ["", *["--agents=3 --schedulers=2 --tasks=2"] * 9]
+# With less other work, more faults hit the same service, in a third of the time.
+SMALL = "--agents=3 --schedulers=2 --tasks=2"
+# The flags of each mode, and the number of seeds in each of its parts. Slow modes have fewer.
+MODES = {
+    "cluster-3": (SMALL, [50] * 5),
+    "cluster-5": (f"--masters=5 {SMALL}", [50] * 5),
+    "services-3": (f"--services {SMALL}", [50] * 3),
+    "services-5": (f"--services --masters=5 {SMALL}", [50] * 3),
+    "large-3": ("", [25]),
+    "large-5": ("--masters=5", [25]),
+    "large-services-3": ("--services", [25]),
+    "large-services-5": ("--services --masters=5", [25]),
+    "sharing": (f"--services --sharing {SMALL}", [25] * 4),
+    "volumes": ("--volumes", [50] * 6),
+    "operations": ("--operations", [50] * 3),
+    "failover": ("--failover", [50] * 3),
+    # A part fails unless its own seeds detect every planted bug.
+    "spread": ("--spread", [150]),
+    "shares": ("--shares", [50]),
+    "lending": ("--lending", [50] * 2),
+    "tenants": ("--tenants", [50] * 2),
+}
 
 
 @dataclass
@@ -48,14 +66,13 @@ SETUP = {
 
 
 def seeds(first: int) -> Row:
-    shapes = itertools.cycle(itertools.product(SIZES, ["", "--services"], [3, 5]))
+    """Alternates between the modes, so that an interrupted run has covered all of them. No two parts share a seed."""
     parts = {}
-    for offset, (size, services, masters) in zip(range(0, SEEDS, SEEDS_PER_PART), shapes, strict=False):
-        flags = f"--seed={first + offset} --seeds={SEEDS_PER_PART} --masters={masters} --shrink=0 {services} {size}"
-        parts[f"seeds-{offset}"] = f'cd "$BUILT"; ./proptests {flags}'
-    modes = ("volumes", "operations", "failover", "shares", "spread", "lending")
-    parts |= {f"seeds-{it}": f'"$BUILT/proptests" --{it} --seed={first} --seeds=500' for it in modes}
-    parts["seeds-sharing"] = f'cd "$BUILT"; ./proptests --seed={first} --seeds=500 --shrink=0 --services --sharing {SIZES[-1]}'
+    for number in range(max(len(counts) for _, counts in MODES.values())):
+        for mode, (flags, counts) in MODES.items():
+            if number < len(counts):
+                parts[f"seeds-{mode}-{number + 1}"] = f'cd "$BUILT"; ./proptests --seed={first} --seeds={counts[number]} --shrink=0 {flags}'
+                first += counts[number]
     return Row("seeds", parts, is_parallel=True, program="proptests")
 
 
@@ -116,6 +133,7 @@ def rows(seed: int) -> list[Row]:
         framework("flink"),
         framework("singularity"),
         live("upgrade", *UPGRADES, "upgrade-older"),
+        Row("install", {f"install-{it}": f"tests/qualify/install {it}" for it in ("deb", "git")}),
         Row("systemd", {name: f"tests/host/run {it}" for name, it in GUESTS.items()}),
         fuzzing(),
     ]
