@@ -210,6 +210,12 @@ class Hosts:
     def __iter__(self) -> Iterator[Host]:
         return iter(self.all)
 
+    def shareable(self) -> Path:
+        """Returns a directory that `namespace share` can grant for writing, because only root can enter its parent."""
+        (self.directory / "closed").mkdir(mode=0o700, exist_ok=True)
+        (path := self.directory / "closed/shared").mkdir(exist_ok=True)
+        return path
+
     def masters(self) -> list[Host]:
         """Returns the masters' hosts that were not stopped."""
         return [it for it in self.all if it.process and it.administrator[0].exists()]

@@ -22,6 +22,8 @@ pub struct Mount {
     /// Whether it has shared propagation.
     pub is_shared: bool,
     pub is_read_only: bool,
+    /// Whether it ignores setuid bits and file capabilities.
+    is_nosuid: bool,
 }
 
 impl Mount {
@@ -37,6 +39,7 @@ impl Mount {
             mount_point: path(own.get(4)?),
             kind: text(of_file_system.get(1)?),
             is_read_only: own.get(5)?.starts_with(b"ro"),
+            is_nosuid: own.get(5)?.split(|byte| *byte == b',').any(|option| option == b"nosuid"),
             is_shared: own.iter().skip(6).any(|word| word.starts_with(b"shared:")),
         })
     }
@@ -82,6 +85,13 @@ pub fn mount_at<'a>(path: &Path, all: &'a [Mount]) -> Option<&'a Mount> {
     successors(first_of(&is_top), below).take(on_path.len()).last()
 }
 
+/// Returns whether a setuid program could be written and run at or below a path without symlinks.
+pub fn allows_setuid(path: &Path, all: &[Mount]) -> bool {
+    let inner = all.iter().map(|it| it.mount_point.as_path()).filter(|it| it.starts_with(path));
+    let mut mounts = inner.chain([path]).map(|it| mount_at(it, all));
+    mounts.any(|mount| mount.is_none_or(|it| !it.is_nosuid && !it.is_read_only))
+}
+
 /// Returns the other paths at which a directory or a part of it is mounted, each with that part's own path.
 pub fn elsewhere(directory: &Path, all: &[Mount]) -> Vec<(PathBuf, PathBuf)> {
     let Some(own) = mount_at(directory, all) else { return Vec::new() };
@@ -119,9 +129,24 @@ mod tests {
             kind,
             is_shared: true,
             is_read_only: false,
+            is_nosuid: false,
         };
         assert_eq!(Mount::read(line), Some(mount));
         assert_eq!(Mount::read(b"36 35"), None);
+    }
+
+    #[test]
+    fn setuid_programs_need_a_writable_mount_without_nosuid() {
+        let all = parse(
+            b"1 0 8:1 / / rw - ext4 a rw
+2 1 8:2 / /nfs rw,nosuid,nodev - nfs b rw
+3 2 8:3 / /nfs/blog/disk rw - ext4 c rw
+4 2 8:4 / /nfs/shop/archive ro - ext4 d ro
+5 1 8:1 /srv/shop /srv/shop rw,nosuid - ext4 a rw",
+        );
+        let paths = ["/srv", "/srv/shop", "/nfs/shop", "/nfs/blog"];
+        let found = paths.map(|path| allows_setuid(Path::new(path), &all));
+        assert_eq!(found, [true, false, false, true]);
     }
 
     /// Each mount is given as its id, parent id, device, root and mount point.

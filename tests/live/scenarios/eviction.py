@@ -267,7 +267,8 @@ def check_neighbor_with_many_files(site: Site) -> None:
 
 def check_shared_directory(site: Site) -> None:
     """Its writer is evicted, and not the other team's job, which has files but reserves no disk space."""
-    data = site.host.work_dir / "shared"
+    data = site.host.work_dir / "closed/shared"
+    data.parent.mkdir(mode=0o700)
     data.mkdir()
     site.admin.run("namespace", "share", "zebra", data)
     site.bob.run("job", "run", "blog.train", "--detach", "--image=plain", "--", f"head -c 6000000 /dev/zero > model; {IDLE}")

@@ -2,6 +2,7 @@
 
 import io
 import json
+import os
 import random
 import re
 import shutil
@@ -49,6 +50,10 @@ def shared_directory(site: Site, data: Path) -> None:
     absent = site.directory / "absent"
     site.admin.run("namespace", "share", "zebra", absent)
     assert "does not exist" in job(site, "absent", "--mount", str(absent), "--", "true", status=1).stderr
+    (exposed := site.directory / "exposed").mkdir()
+    site.admin.run("namespace", "share", "zebra", exposed)
+    if not os.statvfs(exposed).f_flag & os.ST_NOSUID:
+        assert "nosuid" in job(site, "exposed", "--mount", str(exposed), "--", "true", status=1).stderr
 
 
 def pipeline(site: Site, data: Path) -> None:
@@ -112,8 +117,7 @@ def pymesos(site: Site) -> None:
 
 def run(mesolith: str, rng: random.Random) -> None:
     with site_of(mesolith, 1) as site:
-        data = site.directory / "data"
-        data.mkdir()
+        data = site.hosts.shareable()
         application(site)
         shared_directory(site, data)
         pipeline(site, data)
@@ -130,7 +134,7 @@ def run_snakemake(mesolith: str, rng: random.Random) -> None:
         pip = [sys.executable, "-m", "pip", "--python", tools / "bin/python"]
         subprocess.run([*pip, "install", "--quiet", "snakemake", "snakemake-executor-plugin-cluster-generic"], check=True)
     with site_of(mesolith, 1) as site:
-        data = site.directory / "data"
+        data = site.hosts.shareable()
         shutil.copytree(tools, data / "tools", symlinks=True)
         (data / "Snakefile").write_text(SNAKEFILE)
         save_python_image(site.hosts.registry, data / "tools/bin")

@@ -51,8 +51,7 @@ def foreign_calls(site: Site, zebra: Framework, blog: Framework) -> None:
 def containers(site: Site, zebra: Framework, blog: Framework, services: dict[str, str]) -> None:
     site.ann.workloads("PUT", "secrets/zebra/password", "sesame")
     site.ann.run("image", "push", site.hosts.registry / "plain.tar", "zebra/app:1")
-    shared = site.directory / "shared"
-    shared.mkdir()
+    shared = site.hosts.shareable()
     site.admin.run("namespace", "share", "zebra", shared)
     info = task("server", SERVE, "mesolith.internal/zebra/app:1")
     info["container"]["volumes"] = [{"container_path": "/shared", "host_path": str(shared), "mode": "RW"}]

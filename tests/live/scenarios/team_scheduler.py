@@ -7,7 +7,6 @@ from pathlib import Path
 from daemons import require, wait
 from docker_run.images import save_all
 from managed import Hosts
-from overlay import shared
 from tenants.team import start_team
 
 SCHEDULER = Path(__file__).parents[1] / "tenants/scheduler.py"
@@ -16,7 +15,7 @@ PRINCIPAL = "service:team/scheduler"
 
 def subscriptions(hosts: Hosts) -> dict[str, list[str]]:
     """Returns the framework ids that each copy has received, by its task."""
-    logs = {path.name: path.read_text().splitlines() for path in shared(hosts).iterdir()}
+    logs = {path.name: path.read_text().splitlines() for path in hosts.shareable().iterdir()}
     return {task: ids for task, lines in logs.items() if (ids := [it.split()[1] for it in lines if it.startswith("subscribed")])}
 
 
@@ -45,12 +44,12 @@ def run(mesolith: str, rng: random.Random) -> None:
         save_all(hosts.registry)
         member = start_team(hosts, are_masters=True)
         hosts.cli("namespace", "share", "team", "/usr", "--read-only")
-        hosts.cli("namespace", "share", "team", shared(hosts))
-        mounts = ["--mount=/usr:ro", f"--mount={shared(hosts)}:/shared:shared", f"--file=/scheduler.py={SCHEDULER}"]
+        hosts.cli("namespace", "share", "team", hosts.shareable())
+        mounts = ["--mount=/usr:ro", f"--mount={hosts.shareable()}:/shared:shared", f"--file=/scheduler.py={SCHEDULER}"]
         command = ["--image=plain", "--cpus=0.5", "--mem=128", *mounts, "--", "exec /usr/bin/python3 /scheduler.py"]
         hosts.cli("service", "run", "team/scheduler", "-n", "2", "--identity", *command, env=member)
         worker = wait("the framework's task", lambda: workers(hosts))
-        wait("the standby", lambda: any("503 Framework 'keeper' has another" in it.read_text() for it in shared(hosts).iterdir()))
+        wait("the standby", lambda: any("503 Framework 'keeper' has another" in it.read_text() for it in hosts.shareable().iterdir()))
         [(active, [framework])] = subscriptions(hosts).items()
 
         def token() -> str:
@@ -70,7 +69,7 @@ def run(mesolith: str, rng: random.Random) -> None:
         leader = hosts.leader()
         assert {it for ids in subscriptions(hosts).values() for it in ids} == {framework}
         [successor] = set(subscriptions(hosts)) - {active}
-        wait("its view of the task", lambda: "tasks ['worker']" in (shared(hosts) / successor).read_text())
+        wait("its view of the task", lambda: "tasks ['worker']" in (hosts.shareable() / successor).read_text())
         for text in (first, renewed):
             wait("the end of the token", lambda text=text: hosts.request("GET", "/tasks", token=text, address=leader.address)[0] == 401)
         assert wait("the task", lambda: workers(hosts)) == worker

@@ -127,14 +127,7 @@ impl Components {
                 Some(directory) => directory.clone(),
                 None => support
                     .volumes
-                    .acquire(
-                        &container.id,
-                        source,
-                        (
-                            container.has_root_authority && !container.message.is_confined,
-                            container.message.is_typed && !container.message.is_job,
-                        ),
-                    )
+                    .acquire(container, source)
                     .await
                     .map_err(unavailable(&source.name))?,
             };

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, chown};
+use std::os::unix::fs::{DirBuilderExt, chown, symlink};
 use std::path::{Path, PathBuf};
 use std::thread;
 
@@ -29,6 +29,8 @@ use crate::storage::host_data::HostData;
 /// Replaces `/` in the name of a record. Volume names contain no spaces.
 const SLASH: &str = " ";
 const LOCAL: &str = "local";
+/// The symlink beside a local volume's data, whose target names the kind of tasks that has [claimed](claim) it.
+const CLAIM: &str = "claim";
 
 #[derive(Debug, Clone)]
 pub(crate) struct DockerVolumes {
@@ -59,10 +61,12 @@ impl DockerVolumes {
     /// Creates the volume if it is missing, and returns its directory on the host. One that a service has used is not created again.
     pub(crate) async fn acquire(
         &self,
-        container_id: &str,
+        container: &Container,
         volume: &NamedVolume,
-        (may_mount, is_service): (bool, bool),
     ) -> io::Result<PathBuf> {
+        let container_id = container.id.as_str();
+        let may_mount = container.has_root_authority && !container.message.is_confined;
+        let is_service = container.message.is_typed && !container.message.is_job;
         let options: BTreeMap<_, _> = volume.options().collect();
         let driver = volume.driver.as_deref().unwrap_or_default();
         container_model::check_volume(&volume.name, driver, options.clone().into_iter()).map_err(
@@ -74,12 +78,19 @@ impl DockerVolumes {
         if ["", LOCAL].contains(&driver) {
             let mount = LocalMount::parse(options.into_iter()).map_err(io::Error::other)?;
             return block_in_place(|| match mount {
-                None if is_service => {
-                    let data = self.local.join(&volume.name).join("_data");
-                    self.data.check(&data)?;
-                    self.create_local(&volume.name).inspect(|_| self.data.remember(&data))
+                None => {
+                    let directory = self.local.join(&volume.name);
+                    let data = directory.join("_data");
+                    if is_service {
+                        self.data.check(&data)?;
+                    }
+                    let created = self.create_local(&volume.name)?;
+                    claim(&directory, container)?;
+                    if is_service {
+                        self.data.remember(&data);
+                    }
+                    Ok(created)
                 }
-                None => self.create_local(&volume.name),
                 Some(mount) if may_mount => self.mount_local(container_id, &volume.name, mount),
                 Some(_) => Err(io::Error::other(
                     "the local driver's 'driver_options' require a DOCKER container with root authority",
@@ -221,7 +232,59 @@ impl Isolator for DockerVolumes {
     }
 }
 
+/// Keeps the local volumes of namespaces apart from those of other frameworks, whose names the masters do not check.
+///
+/// A volume belongs to the kind of task that mounts it first. Root, and the definitions of administrators, can mount any.
+fn claim(directory: &Path, container: &Container) -> io::Result<()> {
+    // Only the masters send the typed form, whereas any framework can request confinement.
+    let kind = match (container.message.is_typed, container.message.is_confined) {
+        (true, true) => "a namespace",
+        (false, _) if !container.has_root_authority => "the frameworks outside namespaces",
+        _ => return Ok(()),
+    };
+    let link = directory.join(CLAIM);
+    match symlink(kind, &link) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => match fs::read_link(&link)? {
+            owner if owner == Path::new(kind) => Ok(()),
+            owner => Err(io::Error::other(format!(
+                "it belongs to {}; use another name",
+                owner.display()
+            ))),
+        },
+        result => result,
+    }
+}
+
 fn names_in(directory: &Path) -> Vec<String> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     entries.filter_map(|entry| entry.file_name().into_string().ok()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use task_launch::LaunchMessage;
+
+    use super::*;
+
+    fn container(is_typed: bool, is_confined: bool, has_root_authority: bool) -> Container {
+        let message = LaunchMessage { is_typed, is_confined, ..LaunchMessage::default() };
+        Container { has_root_authority, message, ..Container::default() }
+    }
+
+    #[test]
+    fn a_namespace_and_another_framework_share_no_local_volume() {
+        let member = container(true, true, true);
+        let frameworks = [container(false, false, false), container(false, true, false)];
+        let administrators = [container(true, false, false), container(false, false, true)];
+        for framework in &frameworks {
+            for (first, second) in [(&member, framework), (framework, &member)] {
+                let volume = tempfile::tempdir().expect("a temporary directory");
+                for allowed in administrators.iter().chain([first, first]).chain(&administrators) {
+                    claim(volume.path(), allowed).expect("allowed");
+                }
+                let error = claim(volume.path(), second).expect_err("rejected").to_string();
+                assert!(error.starts_with("it belongs to"), "{error}");
+            }
+        }
+    }
 }

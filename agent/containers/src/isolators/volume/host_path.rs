@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::ptr;
 
@@ -15,6 +16,7 @@ use agent_sys::mountinfo::{self, Mount};
 use agent_sys::root::Root;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use protocol::v1::volume::Mode;
 
 use crate::container::Container;
 use crate::container::settings::{Source, Volume};
@@ -173,9 +175,20 @@ fn mount_host_path(
         return reject("is in a private directory of the agent (see --allow-agent-host-paths)");
     }
     let failed = |source| IsolateError::Io { doing: format!("cannot inspect '{path}'"), source };
+    let mounts = mountinfo::all().map_err(failed)?;
+    // Root in the container can write a setuid program, which would give root to any user of the host.
+    if container.is_confined()
+        && volume.mode != Mode::Ro
+        && mountinfo::allows_setuid(&source, &mounts)
+        && !is_closed_to_users(&source)
+    {
+        return reject(
+            "would let a confined container create setuid programs for the host's users; \
+             mount it with nosuid, or put it below a directory that only root can enter",
+        );
+    }
     // The host's `/proc` would expose the files and environment of other containers. A complete proc mount is replaced
     // by the container's own.
-    let mounts = mountinfo::all().map_err(failed)?;
     let found = if spec.hides_host_processes() {
         find(&mounts, &source, "proc")
     } else {
@@ -214,6 +227,12 @@ fn mount_host_path(
         Ok(false) => reject("cannot be BIDIRECTIONAL: it is not on a shared mount"),
         Err(error) => Err(failed(error)),
     }
+}
+
+/// Returns whether only root can reach a path without symlinks. Its own mode does not count, because a container can change that.
+fn is_closed_to_users(path: &Path) -> bool {
+    let mut parents = path.ancestors().skip(1).filter_map(|parent| parent.metadata().ok());
+    parents.any(|parent| parent.uid() == 0 && parent.mode() & 0o011 == 0)
 }
 
 /// How a path relates to the host's mounts of one filesystem type.
@@ -327,6 +346,46 @@ mod tests {
             ),
         );
         check("relative", None);
+    }
+
+    #[test]
+    fn a_confined_container_writes_only_where_no_user_can_run_its_setuid_programs() {
+        if !agent_sys::testing::is_root() {
+            return;
+        }
+        let parent = tempfile::tempdir().expect("a temporary directory");
+        let shared = parent.path().join("shared");
+        fs::create_dir(&shared).expect("created");
+        fs::set_permissions(&shared, Permissions::from_mode(0o700)).expect("changed");
+        let is_rejected = |parent_mode: u32, mode: Mode, is_confined: bool| {
+            fs::set_permissions(parent.path(), Permissions::from_mode(parent_mode))
+                .expect("changed");
+            let volume = v1::Volume {
+                mode: mode.into(),
+                container_path: "data".to_owned(),
+                host_path: Some(shared.display().to_string()),
+                ..Default::default()
+            };
+            let info = v1::ContainerInfo { volumes: vec![volume], ..Default::default() };
+            let sandbox = tempfile::tempdir().expect("a temporary directory");
+            let mut container =
+                Container { sandbox: sandbox.path().to_owned(), ..Container::default() }
+                    .with_info(info);
+            container.settings.is_confined = is_confined;
+            let file_system = Some(FileSystem::without(Vec::new()));
+            let mut spec = Spec { file_system, ..Spec::default() };
+            let result = HostPaths::default().prepare(&container, &mut spec);
+            result
+                .inspect_err(|error| assert!(error.to_string().contains("nosuid"), "{error}"))
+                .is_err()
+        };
+        let is_exposed = mountinfo::allows_setuid(&shared, &mountinfo::all().expect("inspected"))
+            && !is_closed_to_users(parent.path());
+        assert_eq!(is_rejected(0o755, Mode::Rw, true), is_exposed);
+        assert_eq!(is_rejected(0o710, Mode::Rw, true), is_exposed);
+        assert!(!is_rejected(0o700, Mode::Rw, true));
+        assert!(!is_rejected(0o755, Mode::Ro, true));
+        assert!(!is_rejected(0o755, Mode::Rw, false));
     }
 
     #[test]
