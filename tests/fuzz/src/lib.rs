@@ -5,7 +5,6 @@
 //! A parser that is private, or whose crate is slow to build, is included with `#[path]`.
 
 mod agent_flags;
-mod archives;
 mod cluster;
 mod mutation;
 mod seeds;

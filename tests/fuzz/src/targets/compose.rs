@@ -8,8 +8,10 @@ use compose::{Project, Target};
 
 use crate::seeds::{self, Seeds};
 
-const PROJECTS: [&str; 6] = [
+const PROJECTS: [&str; 8] = [
+    "docs/examples/etcd",
     "docs/examples/hello",
+    "docs/examples/kafka",
     "docs/examples/shop",
     "tests/live/second_day/projects/celery",
     "tests/live/second_day/projects/etcd",
@@ -22,6 +24,8 @@ const INLINE: &[&str] = &[
     "x-a: &a\n  image: a\n  command: >-\n    a\n    b\nservices:\n  a: {<<: [*a], ports: !reset []}\n  b: {extends: a}\n\
      ---\nservices: {a: {env_file: .env, user: !override b}}\0A=${B:-1}",
     "services: {a: {image: a, expose: [80], x-mesolith: {ingress: a.example/b, canaries: 1, scratch: [/tmp]}}}",
+    "services: {a: {image: a, x-mesolith: {members: {set: b, max_down: 2, may_stop: [a], ordered: true}, identity: true, allow: [/b]}}}",
+    "services: {a: {image: a, volumes: [{type: bind, source: /a, target: /b, x-mesolith: {shared: host, backup: true}}]}}",
     "services: {a: {image: a, x-mesolith: {schedule: '0 3 * * *', priority: 1}}}",
     "services: {a: {image: a, command: --providers.docker, volumes: ['/run/docker.sock:/run/docker.sock']}, \
      b: {image: b, expose: [80], labels: ['traefik.http.routers.b.rule=Host(`b`)', \

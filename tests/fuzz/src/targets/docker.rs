@@ -1,15 +1,11 @@
-//! Docker's images and their references, volume options and `docker run` parameters, with one `key=value` per line.
+//! Docker's image references, volume options and `docker run` parameters, with one `key=value` per line.
 
 use container_model::image_reference::Reference;
 use container_model::{Options, Parameter, check_volume};
 
-use crate::archives;
 use crate::seeds::{self, Seeds};
 
 pub(super) fn run(input: &[u8]) -> bool {
-    if let Some(is_valid) = archives::run(input) {
-        return is_valid;
-    }
     let text = String::from_utf8_lossy(input);
     let pairs = text.lines().map(|line| line.split_once('=').unwrap_or((line, "")));
     let parameters: Vec<_> = pairs.clone().map(|(key, value)| Parameter::new(key, value)).collect();
@@ -26,7 +22,7 @@ pub(super) fn run(input: &[u8]) -> bool {
 }
 
 pub(super) fn seeds() -> Seeds {
-    let own = seeds::inline(&[
+    seeds::inline(&[
         "nginx:1.27",
         &format!("registry.example:5000/a/b@sha256:{}", "0a".repeat(32)),
         "type=nfs\ndevice=:/a\no=addr=10.0.0.1,ro",
@@ -40,6 +36,5 @@ pub(super) fn seeds() -> Seeds {
         "stop-signal=SIGRTMIN+3\nstop-signal=rtmax-1\nstop-timeout=5\nuser=1:2\nenv=A=b",
         "log-driver=json-file\nlog-opt=max-size=1m\nlog-opt=max-file=3",
         "log-driver=syslog\nlog-opt=syslog-address=udp://a.example:514\nlog-opt=syslog-facility=local0",
-    ]);
-    [own, archives::seeds()].concat()
+    ])
 }

@@ -10,8 +10,9 @@ use platform_state::webhooks::Hosts;
 use protocol::access::Credential;
 use protocol::media::ContentType;
 use protocol::recovery_term::RecoveryTerm;
-use scheduler_core::model::{JobTask, Path, Uuid};
+use scheduler_core::model::{JobTask, Path, Uuid, operations};
 use scheduler_core::template::Route;
+use statemachine::framework::Tenant;
 
 use crate::seeds::{self, Seeds};
 
@@ -40,7 +41,9 @@ pub(super) fn run(input: &[u8]) -> bool {
         Hosts::default().changed(&[first.into()], &[]).and_then(|it| it.check_url(rest)).is_ok(),
         text.parse::<JoinToken>().is_ok(),
         Peer::parse(text).is_some(),
-        matches!(Bearer::in_header(text), Some(Ok(_))),
+        Bearer::in_header(text).and_then(Result::ok).map(|it| it.sealed()).is_some(),
+        text.parse::<operations::Id>().map(|it| it.to_string()).is_ok(),
+        Tenant::of_owner(text).map(|it| it.owner()).is_some(),
         identity::session::join(first, rest.lines()).is_some(),
         Credential::from_header(text).is_some(),
         ContentType::from_header(text).is_some(),
@@ -73,6 +76,9 @@ pub(super) fn seeds() -> Seeds {
         &join.reveal(),
         "agent node-1",
         &format!("Bearer {}", bearer.expose()),
+        &format!("Bearer mesolith_task_{}", "0a".repeat(40)),
+        "team/shop@5",
+        "namespace:shop@1700000000000",
         &format!("{key}\n{cookie}"),
         "Basic YTpi",
         "application/json; charset=utf-8",

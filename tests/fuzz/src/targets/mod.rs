@@ -1,5 +1,6 @@
 //! The table of targets. `tests/fuzz/run` takes their names from the files of this directory.
 
+mod archives;
 mod compose;
 mod definitions;
 mod docker;
@@ -7,6 +8,7 @@ mod identifiers;
 mod messages;
 mod patterns;
 mod schedules;
+mod tasks;
 mod values;
 
 /// A group of parsers that share a corpus.
@@ -21,6 +23,7 @@ pub struct Target {
 
 /// All targets, sorted by name.
 pub const TARGETS: &[Target] = &[
+    Target { name: "archives", run: archives::run, seeds: archives::seeds },
     Target { name: "compose", run: compose::run, seeds: compose::seeds },
     Target { name: "definitions", run: definitions::run, seeds: definitions::seeds },
     Target { name: "docker", run: docker::run, seeds: docker::seeds },
@@ -28,6 +31,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "messages", run: messages::run, seeds: messages::seeds },
     Target { name: "patterns", run: patterns::run, seeds: patterns::seeds },
     Target { name: "schedules", run: schedules::run, seeds: schedules::seeds },
+    Target { name: "tasks", run: tasks::run, seeds: tasks::seeds },
     Target { name: "values", run: values::run, seeds: values::seeds },
 ];
 

@@ -20,6 +20,7 @@ pub(super) fn seeds() -> Seeds {
         "(?i)(a|b){1,3}?\\1(?<=a)\\b\nbAa",
         "\\p{Alpha}++[a-z&&[^b]]?\\d*+\nab12",
         "(?<n>a)(?>\\k<n>{2})\\Q.\\E\\x41\\u0042\naaa.AB",
+        "a\\h\\H(?<!b{1,2}|c)$\\Z\na\u{a0}a\r\n",
         "(?=a)((a{2}){3,}){0,4}\naaaaaa",
     ])
 }

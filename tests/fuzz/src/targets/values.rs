@@ -1,4 +1,4 @@
-//! The text formats of flags: resources, attributes, durations, sizes, times, domains, ACLs and firewall rules.
+//! The text formats of flags and of the web UI's fields: resources, attributes, durations, sizes, times, ACLs and others.
 //!
 //! `--NAME=VALUE` is a flag of the agent. Every other parser receives the whole input.
 
@@ -28,6 +28,7 @@ use protocol::tls::CipherList;
 use protocol::{
     attribute, domain, duration_text, resource, size_text, text_file, time_text, value_text,
 };
+use scheduler_admission::text as typed;
 
 use self::moment::Moment;
 use crate::agent_flags;
@@ -35,14 +36,22 @@ use crate::seeds::{self, Seeds};
 
 pub(super) fn run(input: &[u8]) -> bool {
     let text = &*text_file::decode_lossy(input).0;
+    assert!(!text.contains('\r'), "lines end in LF");
+    let _ = (text_file::decode(input), text_file::lines(text).count());
     if let Some((name, value)) = text.strip_prefix("--").and_then(|it| it.split_once('=')) {
         return agent_flags::run(name, value);
     }
-    // It accepts almost any text, so its result would hide an invalid seed.
-    let _ = value_text::parse(text);
+    // These accept almost any text, so their results would hide an invalid seed.
+    let _ = (value_text::parse(text), typed::pair(text), typed::http_path(text));
     [
         resource::parse(text, "*").is_ok_and(|all| resource::validate_all(&all).is_ok()),
         attribute::parse(text).is_ok(),
+        typed::amount(text).is_ok(),
+        typed::megabytes(text).is_ok(),
+        typed::volume_size(text).is_ok(),
+        typed::seconds(text).is_ok(),
+        typed::constraint(text).is_ok(),
+        typed::quantities(text).is_ok(),
         duration_text::parse(text).map(duration_text::format).is_ok(),
         size_text::parse(text).map(size_text::format).is_ok(),
         size_text::parse_bytes(text).is_ok(),
@@ -86,6 +95,10 @@ pub(super) fn seeds() -> Seeds {
         r#"[{"name":"cpus","type":"SCALAR","scalar":{"value":1},"role":"a"}]"#,
         r#"[{"name":"ports","type":"RANGES","ranges":{"range":[{"begin":1,"end":2}]}}]"#,
         "\u{feff}# a\nrack:a;level:1\nslots:[1-2]",
+        "1e3",
+        "rack:MAX_PER:2",
+        "@hostname:LIKE:a.*",
+        "cpus:4; mem:1GB;",
         "1.5secs",
         "1h30m",
         "1y 2months",
@@ -108,5 +121,6 @@ pub(super) fn seeds() -> Seeds {
         r#"{"permissive":false,"register_frameworks":[{"principals":{"type":"ANY"},"roles":{"values":["a/%"]}}]}"#,
         r#"{"use_priorities":[{"principals":{"values":["ops"]},"priorities":{"values":["1..10"]}}]}"#,
     ]);
-    [own, agent_flags::seeds()].concat()
+    let utf16 = vec![b"\xFF\xFEa\0:\0b\0\r\0\n\0c\0:\0d\0".to_vec(), b"\xFE\xFF\x001\0h".to_vec()];
+    [own, utf16, agent_flags::seeds()].concat()
 }
