@@ -13,8 +13,8 @@ use super::updates::truncated;
 use crate::event::Event;
 use crate::host::JobLaunch;
 use crate::jobs::{
-    Command, Ending, demand, end_of, gang_attempt, head, is_displaced, missing_parameter,
-    next_attempt, plan,
+    Command, Ending, check_round, demand, end_of, gang_attempt, head, is_displaced, next_attempt,
+    plan,
 };
 use crate::model::{Attempt, DISK_LIMIT, EndCause, JobName, Owner, Verdict, Workload};
 use crate::placement::{Allocation, evacuation_of};
@@ -120,16 +120,8 @@ impl Step<'_> {
         let (gang, view) = (self.scheduler.agenda.formations.get(name), self.host.view());
         let place = (gang.map_or(0, |gang| gang.launched), offer.agent);
         let (run, attempt, operation) = self.render_attempt(name, place, allocation, |launch| {
-            match launch
-                .run
-                .round()
-                .and_then(|round| missing_parameter(launch.spec(), &round.parameters))
-            {
-                Some(name) => Err(format!(
-                    "The parameter '{name}' is required, and no parent has passed it on"
-                )),
-                None => view.wire.launch_job(view.cluster, launch),
-            }
+            launch.run.round().map_or(Ok(()), |round| check_round(launch.spec(), round))?;
+            view.wire.launch_job(view.cluster, launch)
         })?;
         if let Some(gang) = self.scheduler.agenda.formations.get_mut(name) {
             gang.launched += 1;

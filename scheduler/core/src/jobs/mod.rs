@@ -22,7 +22,7 @@ pub use iso8601::{java_zone, parse_duration_ms, parse_interval};
 pub(crate) use notices::notice;
 pub use plan::{demand, head, launchable};
 pub(crate) use plan::{demand_of, disk_pauses, due_retries, next_attempt, plan};
-pub(crate) use start::missing_parameter;
+pub(crate) use start::check_round;
 pub use start::{ACTIVE_RUNS_MAX, PARAMETER_BYTES_MAX};
 pub use trigger::COUNTED_SLOTS_MAX;
 pub use waits::{job_wait, run_wait};

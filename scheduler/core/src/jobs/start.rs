@@ -7,7 +7,9 @@ use statemachine::Time;
 
 use crate::event::Event;
 use crate::host::View;
-use crate::model::{Input, Job, JobName, JobSpec, Parameters, Round, RunCause, State};
+use crate::model::{
+    INHERITED_BYTES_MAX, Input, Job, JobName, JobSpec, Parameters, Round, RunCause, State,
+};
 use crate::services::Rejection;
 
 /// The maximum number of active runs of one job, whether they execute or wait.
@@ -16,6 +18,8 @@ pub const ACTIVE_RUNS_MAX: usize = 20_000;
 const ACTIVE_BYTES_MAX: u64 = 64 << 20;
 /// The maximum size of the names and values of the parameters in one definition, or in one request.
 pub const PARAMETER_BYTES_MAX: usize = 16 << 10;
+/// The maximum size of the round of a run that executes. Any parameter still fits into such a round, so none was left out.
+const ROUND_BYTES_MAX: usize = INHERITED_BYTES_MAX - PARAMETER_BYTES_MAX;
 
 /// A job with the definition that its next run gets.
 #[derive(Clone, Copy)]
@@ -103,8 +107,21 @@ impl<'a> Target<'a> {
     }
 }
 
+/// Checks that a run has all its parameters. The error is the message of its tasks.
+pub(crate) fn check_round(spec: &JobSpec, round: &Round) -> Result<(), String> {
+    if round.bytes() > ROUND_BYTES_MAX {
+        return Err(format!(
+            "The run's own and inherited parameters exceed {} KiB; pass large values in files",
+            ROUND_BYTES_MAX >> 10
+        ));
+    }
+    missing_parameter(spec, &round.parameters).map_or(Ok(()), |name| {
+        Err(format!("The parameter '{name}' is required, and no parent has passed it on"))
+    })
+}
+
 /// Returns a required parameter that has no value.
-pub(crate) fn missing_parameter<'a>(spec: &'a JobSpec, values: &Parameters) -> Option<&'a str> {
+fn missing_parameter<'a>(spec: &'a JobSpec, values: &Parameters) -> Option<&'a str> {
     let mut required = spec.policy.parameters.iter().filter(|(_, default)| default.is_none());
     required.find(|(name, _)| !values.contains_key(*name)).map(|(name, _)| &**name)
 }

@@ -74,6 +74,7 @@ pub use readiness::{ClosedPorts, PortStates, Recovery};
 pub use receipt::{RECEIPT_BYTES_MAX, RECEIPTS_MAX, Receipt, Receipts, Reply};
 pub use refusal::Refusal;
 pub use replica::Replica;
+pub(crate) use round::INHERITED_BYTES_MAX;
 pub use round::{ARRIVALS_MAX, Parameters, Round, Rounds};
 pub use run::{ArchivedRun, Input, Revision, RunPolicy, Selection};
 pub use scaling::{Metric, ScaleLimit, ScaleStep, Scaling};

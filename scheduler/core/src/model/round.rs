@@ -11,8 +11,8 @@ use crate::template::is_default;
 
 /// The number of one parent's results that wait for those of the other parents. The oldest are dropped.
 pub const ARRIVALS_MAX: usize = 10_000;
-/// The maximum size of the parameters that a run inherits. Those of later parents are left out.
-const INHERITED_BYTES_MAX: usize = 256 << 10;
+/// The size at which a round takes no further parameter. A run whose round may lack one does not execute.
+pub(crate) const INHERITED_BYTES_MAX: usize = 256 << 10;
 /// The maximum number of roots that a round names.
 const ROOTS_MAX: usize = 1000;
 

@@ -131,3 +131,27 @@ fn the_parameters_of_a_confined_job_reach_only_confined_jobs_of_its_namespace() 
         assert_eq!(rounds(&harness, name), [format!("bio.root:1 {value}")]);
     }
 }
+
+#[test]
+fn a_run_executes_with_all_inherited_parameters_or_fails() {
+    for (count, executes) in [(15, true), (16, false), (17, false)] {
+        let mut harness = Harness::new(&[AGENT]);
+        harness.checks_snapshots = false;
+        let parents: Vec<String> = (0..count).map(|number| format!("p{number}")).collect();
+        for name in &parents {
+            let parameters = [(name.as_str().into(), Some("x".repeat(16_000).into()))].into();
+            let policy = RunPolicy { parameters, ..RunPolicy::default() };
+            harness.define_job(name, JobSpec { policy, ..job_spec() });
+        }
+        harness.define_job("merge", after(&Vec::from_iter(parents.iter().map(String::as_str))));
+        for name in &parents {
+            succeed(&mut harness, name, &[]);
+        }
+        let run = job(&harness, "merge").run(1).expect("the round has started a run");
+        let is_complete = run.round().expect("a round").parameters.len() == count;
+        assert_eq!(is_complete, count < 17);
+        assert_eq!(harness.job_tasks("merge").len(), usize::from(executes), "{count}");
+        let has_failed = format!("{:?}", harness.host.events).contains("exceed 240 KiB");
+        assert_eq!(has_failed, !executes, "{count}");
+    }
+}
