@@ -5,10 +5,11 @@ use platform_state::webhooks::{Command, Kind, Subscription};
 use proptest::prelude::*;
 use scheduler_core::Host;
 use scheduler_core::model::{DiskType, Scale, Volume};
+use scheduler_core::services::RECONNECT_GRACE_MS;
 use scheduler_core::testing::{Harness, job_spec, spec};
 use statemachine::TaskState;
 use statemachine::agent::{Cause, Disconnect};
-use statemachine::cluster::FeatureLevel;
+use statemachine::cluster::{FeatureLevel, Lead};
 use statemachine::resources::Scalar;
 use task_preparation::replica::CAPABILITY;
 
@@ -188,6 +189,23 @@ fn a_service_has_a_problem_only_while_something_is_in_its_way() {
         assert_eq!(current(&rig, None), [expected]);
     }
     assert!(recorded(&rig).ended.is_empty(), "nothing has recovered");
+}
+
+#[test]
+fn a_service_is_not_down_while_its_agent_may_register_with_a_new_leader() {
+    let mut rig = Rig::new(Harness::new(&[AGENT]));
+    rig.harness.deploy("web", spec(1), Scale::Count(1));
+    rig.harness.run(10, |_| ());
+    let term = rig.harness.cluster().cluster.term + 1;
+    rig.harness.host.world.must(Lead { term, leader: term, cluster: "c".into(), public: None });
+    rig.harness.restart_scheduler();
+    rig.fail_over();
+    assert_eq!(current(&rig, None), [""; 0]);
+    for _ in 0..20 {
+        hold(&mut rig, &Findings::default(), 1);
+    }
+    let start = rig.harness.cluster().cluster.elected_at.after_ms(RECONNECT_GRACE_MS);
+    assert_eq!(recorded(&rig).open["service-down /web"].start, start);
 }
 
 #[test]

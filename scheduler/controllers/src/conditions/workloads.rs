@@ -10,8 +10,8 @@ use scheduler_core::services::autoscale::settings_of;
 use scheduler_core::services::{Hold, Status, is_serving, status};
 use scheduler_core::waits::Wait;
 use scheduler_core::{State, View};
-use statemachine::Time;
 use statemachine::cluster::FeatureLevel;
+use statemachine::{Connection, Time};
 
 use super::findings::Findings;
 use super::links;
@@ -45,6 +45,12 @@ pub(super) fn check(
             continue;
         }
         let Some(code) = shortage(service, &status) else { continue };
+        if awaits_agent(view, service) {
+            for code in [Code::SERVICE_DOWN, Code::SERVICE_DEGRADED, Code::UPDATE_STALLED] {
+                findings.unknown(code, id);
+            }
+            continue;
+        }
         findings.add(of_shortage((state, view), code, service, &status, findings));
         if code == Code::SERVICE_DOWN {
             findings.supersede(Code::SERVICE_DEGRADED, id);
@@ -75,6 +81,13 @@ pub(super) fn check(
         }
     }
     unplaced
+}
+
+/// Returns whether a ready instance may still serve, because its agent has time left to register with a new leader.
+fn awaits_agent(view: View<'_>, service: &Service) -> bool {
+    let ready = service.instances.values().filter(|it| it.is_ready() && it.silence.is_none());
+    let mut agents = ready.filter_map(|it| view.cluster.agents.get(&it.agent));
+    agents.any(|agent| matches!(agent.connection, Connection::Awaited { .. }))
 }
 
 /// Adds a crash loop. While instances are missing, their condition names the failure instead.
