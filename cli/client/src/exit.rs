@@ -10,6 +10,8 @@ pub(crate) const UNDECIDED: u8 = 3;
 pub(crate) const NOT_RUN: u8 = 125;
 /// Added to the number of the signal that terminated a task or this process, as shells do.
 pub const SIGNALLED: u8 = 128;
+/// The reader of stdout has left.
+pub(crate) const CLOSED_PIPE: u8 = SIGNALLED + libc::SIGPIPE as u8;
 
 /// `replay`: the journal is corrupt.
 pub const CORRUPT: u8 = 1;

@@ -10,6 +10,7 @@ pub mod host;
 pub mod interfaces;
 pub mod interrupt;
 pub mod logging;
+mod pipe;
 pub mod plain;
 pub mod resolve;
 pub mod say;
@@ -21,8 +22,11 @@ pub mod verbs;
 
 use std::process::ExitCode;
 
-/// Prints the error that ended a command, and returns its exit code.
+/// Prints the error that ended a command, and returns its exit code. A closed stdout ends it silently, as SIGPIPE would.
 pub fn report(error: &anyhow::Error) -> ExitCode {
+    if pipe::is_closed_stdout(error) {
+        return exit::CLOSED_PIPE.into();
+    }
     say::say(&say::chain(error));
     if client::is_undecided(error) { exit::UNDECIDED } else { exit::FAILED }.into()
 }

@@ -102,6 +102,7 @@ def results(site: Site) -> None:
     job(site, "odd", "--", "mkdir m z; ln -s .. m/up; echo >z/last; echo >$(printf 'caf\\351')")
     fetched = site.ann.run("job", "fetch", "zebra.odd", "-o", site.directory / "odd", status=1).stderr
     assert "skipping m/up," in fetched and "is not UTF-8" in fetched and (site.directory / "odd/z/last").exists(), fetched
+    assert "no index of run 1 was copied completely" in fetched and "copied 0" not in fetched, fetched
     assert job(site, "inner", f"--file=a b/file={values}", "--workdir", "a b", "--", "ls").stdout == "file\n"
 
 

@@ -210,7 +210,7 @@ async fn copy_output(
         // A slow reader must block neither the input nor signals.
         match tokio::task::spawn_blocking(move || write_all(&to, chunk.data())).await? {
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {
-                return Ok(SessionEnd::Interrupted(exit::SIGNALLED + libc::SIGPIPE as u8));
+                return Ok(SessionEnd::Interrupted(exit::CLOSED_PIPE));
             }
             result => result.context("cannot write the output")?,
         }

@@ -112,7 +112,7 @@ impl Cp {
         let code = replica.run_tool(leader, &tool, Some(&self.user), ends).await?;
         let extracted = extraction.await?;
         // After any other failure, the archive is truncated, and the cause was printed.
-        if code == 0 || code == exit::SIGNALLED + libc::SIGPIPE as u8 {
+        if code == 0 || code == exit::CLOSED_PIPE {
             extracted?;
         }
         Ok(code)

@@ -95,6 +95,7 @@ impl Fetch {
                 }
             }
         }
+        ensure!(indexes > 0, "no index of run {number} was copied completely");
         say(&format!(
             "copied {files} files from {indexes} of {expected} indexes to {}",
             self.directory(number).display()

@@ -1,7 +1,6 @@
 //! `mesolith logs`: prints the lines of all tasks that a workload has had.
 
 use std::collections::BTreeSet;
-use std::io;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -66,9 +65,8 @@ pub(crate) struct Logs {
 impl Logs {
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
         let leader = self.masters.leader();
-        let is_closed = |error: &io::Error| error.kind() == io::ErrorKind::BrokenPipe;
         match block_on(Box::pin(self.print(&leader))) {
-            Err(error) if error.downcast_ref().is_some_and(is_closed) => Ok(ExitCode::SUCCESS),
+            Err(error) if crate::pipe::is_closed_stdout(&error) => Ok(ExitCode::SUCCESS),
             result => result.context("cannot read the logs"),
         }
     }
