@@ -20,7 +20,7 @@ use scheduler_core::services;
 use crate::auth::Permissions;
 use crate::frontends::http::body::{ApiError, Body};
 use crate::frontends::http::call::{Call, respond, serve};
-use crate::frontends::http::{caller, leader, route};
+use crate::frontends::http::{caller, leader, long_poll, route};
 use crate::frontends::ui::proxy;
 use crate::quorum::leadership::LeaderStatus;
 use crate::service::builtin::{self, Snapshot};
@@ -34,6 +34,10 @@ const PROFILE_BYTES_MAX: usize = 64;
 pub(crate) async fn handle(call: &Call<'_>) -> Result<Response<Body>, ApiError> {
     let (master, host) = (call.master, Arc::<str>::from(&*call.parameter));
     if call.is(&routes::INGRESS) {
+        if call.term().is_ok() {
+            let render = || show(master, call.parts, call.permissions());
+            return long_poll::serve_json(master, call.parts, render, Clone::clone).await;
+        }
         return read(master, call.parts, call.permissions()).await;
     }
     let store = Store { master, term: call.term()? };
@@ -64,10 +68,18 @@ pub(crate) async fn read(
     if let LeaderStatus::Following(address) = master.leadership.now() {
         return proxy::to_leader(master, &address, parts, Bytes::new()).await;
     }
+    Ok(respond(&routes::INGRESS, &show(master, parts, rights).await?))
+}
+
+async fn show(
+    master: &Arc<Master>,
+    parts: &Parts,
+    rights: Permissions,
+) -> Result<api::Overview, ApiError> {
     leader::readable(master, &parts.uri).await?;
     let only = route::parameter(parts.uri.query().unwrap_or_default(), "service");
     let render = move |master: &Master, snapshot: &Snapshot| {
-        respond(&routes::INGRESS, &overview(master, snapshot, &rights, only.as_deref()))
+        overview(master, snapshot, &rights, only.as_deref())
     };
     let response = builtin::read(master, render).await;
     response.ok_or_else(|| ApiError::Unavailable("The master is shutting down".into()))

@@ -109,14 +109,16 @@ def administrators(site: Site) -> None:
 def waiting_reads(site: Site) -> None:
     """A read waits for a change of its own response, and the loss of a membership is one."""
 
-    def read(limit: str, tag: str = "") -> tuple[int, str, str]:
+    def read(limit: str, tag: str = "", path: str = "/api/workloads/jobs?prefix=blog.hello") -> tuple[int, str, str]:
         headers = {"Mesolith-Wait": limit, "If-None-Match": tag}
-        with Caller(site, "bob", site.bob.token).open("GET", "/api/workloads/jobs?prefix=blog.hello", **headers) as response:
+        with Caller(site, "bob", site.bob.token).open("GET", path, **headers) as response:
             return response.status, response.getheader("ETag"), response.read().decode()
 
     status, tag, text = read("10secs")
     assert status == 200 and "blog.hello" in text, text
     assert read("1ms", tag) == (304, tag, "")
+    for path in ("/api/backups", "/api/backups/copies", "/api/network", "/api/ingress"):
+        wait(f"an unchanged {path}", lambda path=path: read("50ms", read("1ms", path=path)[1], path)[0] == 304)
     with ThreadPoolExecutor(1) as pool:
         waiting = pool.submit(wait, "another response", lambda: (it := read("10secs", tag))[0] != 304 and it)
         site.admin.run("namespace", "create", "unrelated")

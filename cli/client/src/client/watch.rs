@@ -1,4 +1,4 @@
-//! Follows a read of the API of services and jobs. The leader holds each request until the response changes.
+//! Follows a read of the route table. The leader holds each request until the response changes.
 
 use std::marker::PhantomData;
 use std::time::Duration;
@@ -55,6 +55,11 @@ impl<R: DeserializeOwned> Watch<R> {
     /// Returns the first response at once, and a later one when it has changed or a few seconds have passed.
     pub(crate) async fn next(&mut self) -> anyhow::Result<R> {
         self.next_within(WAIT_MAX).await
+    }
+
+    /// Like [`Self::next`], but returns by a deadline.
+    pub(crate) async fn next_until(&mut self, deadline: Instant) -> anyhow::Result<R> {
+        self.next_within(deadline.saturating_duration_since(Instant::now())).await
     }
 
     /// Like [`Self::next`], but waits for at most `limit`.

@@ -4,14 +4,13 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use network::explain::{Configuration, HostOverview, Overview};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::client::Leader;
 use crate::say::say;
 
 /// How long the hosts may take to replace and test their tunnels.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(45);
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The maximum number of hosts that are described.
 const LISTED_MAX: usize = 10;
 
@@ -23,9 +22,10 @@ pub(super) async fn configure(leader: &Leader, settings: &Configuration) -> anyh
         .await
         .context("cannot change the network")?;
     let deadline = Instant::now() + CONFIRMATION_TIMEOUT;
+    let mut watch = leader.watch(routes::NETWORK);
     loop {
-        let now = leader
-            .call(routes::NETWORK)
+        let now = watch
+            .next_until(deadline)
             .await
             .context("the settings have changed, but cannot be confirmed")?;
         let behind = now.hosts.iter().filter(|it| !it.is_current);
@@ -52,7 +52,6 @@ pub(super) async fn configure(leader: &Leader, settings: &Configuration) -> anyh
                 describe(&awaited).join(", and on ")
             );
         }
-        sleep(POLL_INTERVAL).await;
     }
 }
 

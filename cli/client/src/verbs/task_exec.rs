@@ -6,6 +6,7 @@ use anyhow::{Context, bail};
 use clap::Args;
 use protocol::v1::agent::Call;
 use protocol::v1::agent::call::{LaunchNestedContainerSession, Type, WaitContainer};
+use protocol::v1::agent::process_io::data;
 use protocol::v1::environment::Variable;
 use protocol::v1::{CommandInfo, ContainerId, ContainerInfo, Task, container_info};
 use task_tools::{Builtin, Tool};
@@ -111,12 +112,10 @@ impl ExecFlags {
         command: &[String],
         ends: Ends,
     ) -> anyhow::Result<u8> {
-        let agent = Containers(agent);
-        let value = Uuid::new_v4().to_string();
-        let container_id = ContainerId { value, parent: Some(Box::new(host)) };
+        let (agent, container_id) = (Containers(agent), session_in(host));
         let launch = self.launch(container_id.clone(), command)?;
         let output = agent.watch(&launch).await?;
-        // `cp` and `top` continue after a session.
+        // `cp` continues after a session.
         let handles_signals = self.tool.is_none();
         let console = Console {
             has_input: self.interactive,
@@ -134,6 +133,21 @@ impl ExecFlags {
             say(&format!("the command's exit status is unknown: {error:#}"));
             exit::NOT_RUN
         }))
+    }
+
+    /// Runs the tool, and returns its stdout and stderr. It takes one request, because it has no input and no exit code.
+    pub(super) async fn capture(
+        &self,
+        (agent, host): (AgentRoute, ContainerId),
+    ) -> anyhow::Result<(Vec<u8>, Vec<u8>)> {
+        let mut output = Containers(agent).watch(&self.launch(session_in(host), &[])?).await?;
+        let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
+        while let Some(message) = output.next().await? {
+            let Some(chunk) = message.data else { continue };
+            let to = if chunk.r#type() == data::Type::Stderr { &mut stderr } else { &mut stdout };
+            to.extend_from_slice(chunk.data());
+        }
+        Ok((stdout, stderr))
     }
 
     fn command(&self, words: &[String], env: &[Variable]) -> anyhow::Result<CommandInfo> {
@@ -186,6 +200,11 @@ impl ExecFlags {
             ..Call::default()
         })
     }
+}
+
+/// Returns a new id for a session in a container.
+fn session_in(parent: ContainerId) -> ContainerId {
+    ContainerId { value: Uuid::new_v4().to_string(), parent: Some(Box::new(parent)) }
 }
 
 /// Returns the route to a running task's agent, and its container id.

@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use platform_state::webhooks::{Format, Hosts, Kind, entry_of};
 use routes::types::{self, ChangeWebhookHosts, SetWebhook, Webhooks};
 use serde::Serialize;
-use tokio::time::{Duration, Instant, sleep};
+use tokio::time::{Duration, Instant};
 
 use super::details::section;
 use super::{Masters, block_on};
@@ -16,7 +16,6 @@ use crate::client::Leader;
 use crate::say::say;
 use crate::table::{self, Row, or_dash};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long `test` waits. It exceeds the timeout of a delivery.
 const PASSING_TIMEOUT: Duration = Duration::from_secs(2);
 const TEST_TIMEOUT: Duration = Duration::from_secs(15);
@@ -237,16 +236,14 @@ async fn change_hosts(
 }
 
 async fn test(leader: &Leader, name: &str) -> anyhow::Result<()> {
-    let find = async || -> anyhow::Result<Option<types::Webhook>> {
-        let all = leader.call(routes::WEBHOOKS).await?;
-        Ok(all.webhooks.into_iter().find(|it| it.name == name))
-    };
-    let before = find().await?.unwrap_or_default();
+    let find = |all: Webhooks| all.webhooks.into_iter().find(|it| it.name == name);
+    let before = find(leader.call(routes::WEBHOOKS).await?).unwrap_or_default();
     leader.call(routes::TEST_WEBHOOK.at(name)).await?;
     let mut deadline = Instant::now() + TEST_TIMEOUT;
     let tests = |webhook: &types::Webhook| webhook.pending_tests.unwrap_or(webhook.pending);
+    let mut watch = leader.watch(routes::WEBHOOKS);
     loop {
-        let now = find().await?.context("the webhook was removed")?;
+        let now = find(watch.next_until(deadline).await?).context("the webhook was removed")?;
         if tests(&now) <= tests(&before) && now.delivered > before.delivered || now.pending == 0 {
             say(&format!("delivered to {}", now.origin));
             return Ok(());
@@ -259,7 +256,6 @@ async fn test(leader: &Leader, name: &str) -> anyhow::Result<()> {
             let cause = now.failure.as_deref().unwrap_or("earlier notifications are ahead of it");
             bail!("{cause}; it stays queued, and is retried");
         }
-        sleep(POLL_INTERVAL).await;
     }
 }
 

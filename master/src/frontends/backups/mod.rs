@@ -21,7 +21,7 @@ use scheduler_core::volumes::units::{Part, units};
 
 use crate::frontends::http::body::{ApiError, Body};
 use crate::frontends::http::call::{Call, serve};
-use crate::frontends::http::leader;
+use crate::frontends::http::{leader, long_poll};
 use crate::frontends::ui::proxy;
 use crate::quorum::leadership::LeaderStatus;
 use crate::service::backups::{overview, presence, settings};
@@ -34,11 +34,18 @@ pub(crate) async fn handle(call: &Call<'_>) -> Result<Response<Body>, ApiError> 
     {
         return proxy::to_leader(call.master, &address, call.parts, Bytes::new()).await;
     }
+    if call.is(&routes::BACKUPS) {
+        let compared = |overview: &Overview| Overview { now_ms: 0, ..overview.clone() };
+        return long_poll::serve_json(call.master, call.parts, || show(call), compared).await;
+    }
+    if call.is(&routes::KEPT_COPIES) {
+        return long_poll::serve_json(call.master, call.parts, || copies::list(call), Clone::clone)
+            .await;
+    }
     if call.is(&routes::BACKUP_FILES) {
         return files::handle(call).await;
     }
     serve! { call;
-        BACKUPS => show(call).await?,
         ENABLE_BACKUPS(settings) => enable(call, &settings).await?,
         DISABLE_BACKUPS => disable(call).await?,
         RECOVERY_KEY => access::recovery_key(call).await?,
@@ -47,7 +54,6 @@ pub(crate) async fn handle(call: &Call<'_>) -> Result<Response<Body>, ApiError> 
         CANCEL_BACKUP(selection) => cancel_backup(call, &selection).await?,
         RESTORE_VOLUMES(selection) => restore::handle(call, selection).await?,
         REQUEST_DRILL(selection) => request_drill(call, &selection).await?,
-        KEPT_COPIES => copies::list(call).await?,
         RESTORE_KEPT_COPIES(request) => copies::reinstate(call, request).await?,
         DELETE_KEPT_COPY => copies::delete(call).await?,
         MOVE_VOLUMES_AWAY(request) => move_away(call, request).await?,

@@ -18,7 +18,7 @@ use statemachine::AgentId;
 
 use crate::frontends::http::body::{ApiError, Body};
 use crate::frontends::http::call::{Call, serve};
-use crate::frontends::http::route;
+use crate::frontends::http::{long_poll, route};
 use crate::service::master::Master;
 use crate::service::network::{links, results};
 use crate::service::{host_reports, preflight};
@@ -32,12 +32,19 @@ const NAME_BYTES_MAX: usize = 300;
 
 pub(crate) async fn handle(call: &Call<'_>) -> Result<Response<Body>, ApiError> {
     call.term()?;
-    let is_brief = call.query("brief").is_some();
+    if call.is(&routes::NETWORK) {
+        return long_poll::serve_json(call.master, call.parts, || show(call), Clone::clone).await;
+    }
     serve! { call;
-        NETWORK => call.read(move |master, context| overview(master, context, is_brief)).await?,
         CONFIGURE_NETWORK(settings) => configure(call, &settings).await?,
         EXPLAIN_CONNECTION => explain(call).await?,
     }
+}
+
+async fn show(call: &Call<'_>) -> Result<Overview, ApiError> {
+    call.term()?;
+    let is_brief = call.query("brief").is_some();
+    call.read(move |master, context| overview(master, context, is_brief)).await
 }
 
 async fn configure(call: &Call<'_>, given: &Configuration) -> Result<(), ApiError> {

@@ -3,7 +3,6 @@
 use anyhow::ensure;
 use backup::kept::{KeptCopies, KeptCopy, Reinstatement};
 
-use super::POLL_INTERVAL;
 use super::restore::conclude;
 use crate::client::Leader;
 use crate::say::say;
@@ -57,8 +56,9 @@ pub(super) async fn delete(leader: &Leader, ids: &[String]) -> anyhow::Result<()
         let Some(copy) = before.iter().find(|it| it.id.starts_with(id)) else {
             anyhow::bail!("the deletion of {id} has begun; see `mesolith backup copies`");
         };
+        let mut watch = leader.watch(routes::KEPT_COPIES);
         loop {
-            let KeptCopies { copies, unlisted_hosts } = read(leader, None).await?;
+            let KeptCopies { copies, unlisted_hosts } = watch.next().await?;
             ensure!(
                 !unlisted_hosts.contains(&copy.host),
                 "{} is disconnected, and deletes {id} when it returns",
@@ -67,7 +67,6 @@ pub(super) async fn delete(leader: &Leader, ids: &[String]) -> anyhow::Result<()
             if copies.iter().all(|it| it.id != copy.id) {
                 break;
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
         }
         say(&format!("deleted the copy of {} on {}", copy.volume, copy.host));
     }

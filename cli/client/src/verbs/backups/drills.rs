@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::ensure;
 use backup::api::{self, Drill, Overview, Selection, Subject};
 
-use super::{POLL_INTERVAL, read};
+use super::overview_of;
 use crate::client::Leader;
 use crate::say::say;
 use crate::verbs::details::time_ms;
@@ -24,8 +24,9 @@ pub(super) async fn run(leader: &Leader, path: Option<String>) -> anyhow::Result
     let selection = Selection { path, ..Selection::default() };
     let since = leader.call(routes::REQUEST_DRILL.with(&selection)).await?.at_ms;
     let (mut shown, mut is_announced) = (BTreeSet::new(), false);
+    let mut watch = leader.watch(overview_of(selection.path.as_deref()));
     loop {
-        let Overview { subjects, mut drills, .. } = read(leader, selection.path.as_deref()).await?;
+        let Overview { subjects, mut drills, .. } = watch.next().await?;
         let is_saved = |it: &&Subject| {
             ![api::CLUSTER, api::VERIFICATION].contains(&it.name.as_str())
                 && !it.is_excluded
@@ -49,6 +50,5 @@ pub(super) async fn run(leader: &Leader, path: Option<String>) -> anyhow::Result
             ensure!(drills.iter().all(|it| it.failure.is_none()), "a backup cannot be extracted");
             return Ok(());
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

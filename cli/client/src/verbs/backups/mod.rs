@@ -26,8 +26,6 @@ use crate::say::{chain, say};
 use crate::table;
 use crate::times::parse_duration;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
-
 #[derive(Debug, Subcommand)]
 pub(super) enum Verb {
     Enable(Enable),
@@ -204,17 +202,14 @@ impl Verb {
 }
 
 pub async fn read(leader: &Leader, path: Option<&str>) -> anyhow::Result<Overview> {
-    leader.call(path.into_iter().fold(routes::BACKUPS, |route, it| route.query("path", &it))).await
+    leader.call(overview_of(path)).await
 }
 
-/// Warns if data under a path has no backup on another disk. Not every client that deploys may read the backups.
-pub(super) async fn warn_of_exposure(leader: &Leader, path: &str) {
-    if let Some(exposure) = exposure(leader, path).await {
-        say(&format!("warning: {exposure}"));
-    }
+fn overview_of(path: Option<&str>) -> routes::Endpoint<(), Overview> {
+    path.into_iter().fold(routes::BACKUPS, |route, it| route.query("path", &it))
 }
 
-/// Describes the data below a path that has no backups.
+/// Describes the data below a path that has no backup on another disk. Not every client that deploys may read the backups.
 pub(super) async fn exposure(leader: &Leader, path: &str) -> Option<String> {
     read(leader, Some(path)).await.ok()?.exposure
 }

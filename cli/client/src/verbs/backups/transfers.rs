@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use backup::api::Transfer;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
-use super::{POLL_INTERVAL, read};
 use crate::client::Leader;
 use crate::say::say;
 
@@ -16,9 +15,12 @@ pub(super) const WAIT_MAX: Duration = Duration::from_secs(15);
 
 /// Prints the progress until all have ended, and fails unless they have succeeded.
 pub async fn follow(leader: &Leader, started: &[Transfer]) -> anyhow::Result<()> {
-    let (mut shown, mut moved_at) = (BTreeMap::new(), Instant::now());
+    let (mut shown, mut watch) = (BTreeMap::new(), leader.watch(routes::BACKUPS));
+    // It is set while no transfer has a target.
+    let mut deadline = None;
     loop {
-        let all = read(leader, None)
+        let all = watch
+            .next_until(deadline.unwrap_or_else(|| Instant::now() + WAIT_MAX))
             .await
             .context("the cluster continues; see `mesolith backup status`")?
             .transfers;
@@ -31,8 +33,10 @@ pub async fn follow(leader: &Leader, started: &[Transfer]) -> anyhow::Result<()>
             }
         }
         if own.iter().any(|it| it.is_active() && it.phase != "waiting") {
-            moved_at = Instant::now();
-        } else if own.iter().all(|it| !it.is_active()) || moved_at.elapsed() > WAIT_MAX {
+            deadline = None;
+        } else if own.iter().all(|it| !it.is_active())
+            || *deadline.get_or_insert_with(|| Instant::now() + WAIT_MAX) <= Instant::now()
+        {
             let open: Vec<_> =
                 own.iter().filter(|it| it.phase != "done").map(|it| describe(it)).collect();
             let advice = if own.iter().any(|it| it.is_active()) {
@@ -46,7 +50,6 @@ pub async fn follow(leader: &Leader, started: &[Transfer]) -> anyhow::Result<()>
                 open => bail!("{}{advice}", open.join("; ")),
             }
         }
-        sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -1,13 +1,13 @@
 //! `mesolith compose exec` and `top`, and the running containers that they and `cp` enter.
 
-use std::io::{self, IsTerminal, Read, Seek};
+use std::io::{self, IsTerminal};
 use std::num::NonZeroU32;
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use clap::Args;
 use futures::{StreamExt, stream};
-use protocol::v1::Task;
+use protocol::v1::{ContainerId, Task};
 use routes::types::InstanceState;
 use serde::Serialize;
 use task_tools::Tool;
@@ -16,7 +16,7 @@ use task_tools::processes::Listed;
 use super::checkout;
 use super::inspect::{CONCURRENT_READS_MAX, details};
 use super::project::ProjectFlags;
-use crate::client::{AgentTarget, Leader};
+use crate::client::{AgentRoute, AgentTarget, Leader};
 use crate::exit;
 use crate::say::say;
 use crate::table::{self, JsonFlag, Row};
@@ -101,6 +101,11 @@ async fn running(
 }
 
 impl Replica {
+    async fn reach(&self, leader: &Leader) -> anyhow::Result<(AgentRoute, ContainerId)> {
+        let container = container_id(&self.task).context("the task has no container")?;
+        Ok((AgentTarget::task(leader, &self.task).reach("access=exec").await?, container))
+    }
+
     async fn exec(
         &self,
         leader: &Leader,
@@ -108,9 +113,7 @@ impl Replica {
         command: &[String],
         ends: Ends,
     ) -> anyhow::Result<u8> {
-        let container = container_id(&self.task).context("the task has no container")?;
-        let agent = AgentTarget::task(leader, &self.task).reach("access=exec").await?;
-        Box::pin(flags.exec((agent, container), command, ends)).await
+        Box::pin(flags.exec(self.reach(leader).await?, command, ends)).await
     }
 
     /// Runs one of the agent's tools, and returns its exit code. It explains a failure on stderr.
@@ -132,13 +135,13 @@ impl Replica {
     }
 
     async fn processes(&self, leader: &Leader) -> anyhow::Result<Vec<Listed>> {
-        let (mut file, mut text) = (tempfile::tempfile()?, String::new());
-        let ends = Ends { output: file.try_clone()?, ..Ends::standard()? };
-        let code = self.run_tool(leader, &Tool::Processes, None, ends).await?;
-        ensure!(code == 0, "the listing exited with {code}");
-        file.rewind()?;
-        file.read_to_string(&mut text)?;
-        Ok(serde_json::from_str(&text)?)
+        let flags = ExecFlags { tool: Some(Tool::Processes), ..ExecFlags::default() };
+        let (listing, errors) = flags.capture(self.reach(leader).await?).await?;
+        // Only a listing that has succeeded is complete JSON.
+        serde_json::from_slice(&listing).with_context(|| {
+            let cause = String::from_utf8_lossy(errors.trim_ascii());
+            if cause.is_empty() { "the listing is incomplete".into() } else { cause.into_owned() }
+        })
     }
 }
 

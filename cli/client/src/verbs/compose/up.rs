@@ -21,8 +21,8 @@ use super::waits::{await_removal, wait_until_healthy, warn_of_missing_instances}
 use super::{checkout, releases};
 use crate::client::Leader;
 use crate::say::say;
-use crate::verbs::backups::{exposure, unkept, warn_of_exposure};
-use crate::verbs::ingress::report::announce;
+use crate::verbs::backups::{exposure, unkept};
+use crate::verbs::ingress::report::{announce, read_routes};
 use crate::verbs::operation;
 use crate::verbs::service::{WaitFlags, ensure_allowed};
 
@@ -244,22 +244,18 @@ impl Up {
     ) -> anyhow::Result<ExitCode> {
         let ids: Vec<&str> = services.iter().map(|it| it.id.as_str()).collect();
         let (reads, group) = (&leader.caching(), deployed.names.group());
-        let routed = || services.iter().filter(|it| !it.template().routes.is_empty());
-        let ingress =
-            stream::iter(routed()).for_each_concurrent(CONCURRENT_READS_MAX, async |it| {
-                drop(reads.call(routes::INGRESS.query("service", &it.id)).await);
-            });
-        // The last two only fill the cache, so that their lines appear in a fixed order.
-        let (is_stale, unused, (), _) = tokio::join!(
+        let routed = services.iter().filter(|it| !it.template().routes.is_empty());
+        let ingress = stream::iter(routed).map(|it| read_routes(reads, &it.id));
+        let (is_stale, unused, overviews, exposed) = tokio::join!(
             Box::pin(warn_of_skipped_edits(reads, &group, services)),
             Box::pin(warn_of_unused_data(reads, &group, &ids)),
-            Box::pin(ingress),
+            Box::pin(ingress.buffered(CONCURRENT_READS_MAX).collect::<Vec<_>>()),
             Box::pin(exposure(reads, &group)),
         );
-        for it in routed() {
-            announce(reads, &it.id).await;
+        overviews.iter().flatten().for_each(announce);
+        if let Some(exposed) = exposed {
+            say(&format!("warning: {exposed}"));
         }
-        Box::pin(warn_of_exposure(reads, &group)).await;
         let is_stale = unused.and(is_stale)?;
         if is_stale && !self.allow_skipped_edits {
             bail!(

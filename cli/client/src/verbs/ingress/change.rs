@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use ingress::api::{Proxy, Settings};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::client::Leader;
 
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(20);
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The maximum number of hosts that are described.
 const LISTED_MAX: usize = 10;
 
@@ -31,9 +30,10 @@ pub(super) async fn configure(leader: &Leader, settings: &Settings) -> anyhow::R
             && !ports.iter().all(|port| proxy.ports.contains(port))
     };
     let deadline = Instant::now() + CONFIRMATION_TIMEOUT;
+    let mut watch = leader.watch(routes::INGRESS);
     loop {
-        let now = leader
-            .call(routes::INGRESS)
+        let now = watch
+            .next_until(deadline)
             .await
             .context("the settings have changed, but cannot be confirmed")?;
         let behind = now.proxies.iter().filter(is_behind).take(LISTED_MAX);
@@ -47,6 +47,5 @@ pub(super) async fn configure(leader: &Leader, settings: &Settings) -> anyhow::R
             "the settings have changed, but the ports are not open on {}",
             behind.join(", ")
         );
-        sleep(POLL_INTERVAL).await;
     }
 }

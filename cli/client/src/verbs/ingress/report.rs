@@ -160,13 +160,14 @@ impl Summary {
     }
 }
 
-/// Prints where a service that was just deployed is served.
-pub(in crate::verbs) async fn announce(leader: &Leader, service: &str) {
-    // The deployment has succeeded, whether or not this can be shown.
-    let Ok(overview) = leader.call(routes::INGRESS.query("service", &service)).await else {
-        return;
-    };
-    let Summary { urls, certificates, problems, .. } = Summary::of(&overview);
+/// Reads the routes of a service that was just deployed. The deployment has succeeded, even if this fails.
+pub(in crate::verbs) async fn read_routes(leader: &Leader, service: &str) -> Option<Overview> {
+    leader.call(routes::INGRESS.query("service", &service)).await.ok()
+}
+
+/// Prints where a service is served.
+pub(in crate::verbs) fn announce(overview: &Overview) {
+    let Summary { urls, certificates, problems, .. } = Summary::of(overview);
     if urls.is_empty() {
         return;
     }

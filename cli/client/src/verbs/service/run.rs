@@ -21,7 +21,7 @@ use crate::verbs::definitions::{
     ContentFlags, IfVersion, amount, container, megabytes, pair, placement, seconds,
 };
 use crate::verbs::ingress::flags::RouteFlags;
-use crate::verbs::ingress::report::announce;
+use crate::verbs::ingress::report::{announce, read_routes};
 
 const EXAMPLES: &str = "\
 Running it again with the same name replaces the definition in a rolling update; `service update`
@@ -167,7 +167,7 @@ impl Run {
         let code = self.flags.deploy(leader, &[submission]).await?;
         self.network.report_blocked_ports(leader, &self.id.0).await;
         if code == ExitCode::SUCCESS && !self.flags.dry_run && !self.routes.routes().is_empty() {
-            announce(leader, &self.id.0).await;
+            read_routes(leader, &self.id.0).await.iter().for_each(announce);
         }
         Ok(code)
     }
