@@ -27,8 +27,8 @@ impl Step<'_> {
         }
     }
 
-    /// Makes the instances of gone agents await a restore, if a backup or a transfer has their data. That also keeps those
-    /// of Marathon's apps. Returns whether there are any.
+    /// Makes the instances of gone agents await a restore, if a backup or a transfer has their data.
+    /// Returns whether there are any.
     pub(super) fn await_restores(&mut self, service: &Service) -> bool {
         let (backups, gone) =
             (&self.scheduler.state.platform.backups, &self.host.view().cluster.gone_agents);

@@ -155,7 +155,7 @@ impl Step<'_> {
             && service.keeps_volumes
             && instance.reservation.is_some()
             && !instance.is_stopped_for(StopCause::Wiped)
-            && !is_given_up(self.host.view(), service, instance);
+            && !is_given_up(self.host.view(), instance);
         if is_kept {
             for event in &retention(service, instance) {
                 self.record(event);

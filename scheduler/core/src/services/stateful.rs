@@ -150,16 +150,14 @@ fn agent_name(view: View<'_>, id: AgentId) -> String {
 pub(crate) fn is_discarded(view: View<'_>, service: &Service, instance: &Instance) -> bool {
     service.is_removed && instance.reservation.is_some()
         || instance.is_stopped_for(StopCause::Wiped)
-        || is_given_up(view, service, instance) && !instance.awaits_restore()
+        || is_given_up(view, instance) && !instance.awaits_restore()
         || crate::planted("UnreachableDataReplaced") && instance.silence.is_some()
 }
 
-/// Returns whether an instance ends with its gone agent. Only an app of Marathon's API gives up its volumes that way.
-pub(crate) fn is_given_up(view: View<'_>, service: &Service, instance: &Instance) -> bool {
+/// Returns whether an instance ends with its gone agent. One with volumes of its own does not.
+pub(crate) fn is_given_up(view: View<'_>, instance: &Instance) -> bool {
     view.cluster.gone_agents.contains_key(&instance.agent)
-        && (instance.reservation.is_none()
-            || !service.current.spec.definition.is_empty()
-            || crate::planted("GoneVolumeReplaced"))
+        && (instance.reservation.is_none() || crate::planted("GoneVolumeReplaced"))
 }
 
 /// Returns whether the instance has an exclusive volume, and its agent was pruned while the instance may have run.

@@ -258,30 +258,28 @@ fn no_generation_is_recorded_at_the_previous_level() {
 }
 
 #[test]
-fn only_an_app_of_marathons_api_replaces_the_volume_of_a_gone_agent() {
-    let app = Spec { definition: "{}".into(), ..database(1, 100) };
-    let mut harness = running(app);
-    harness.call(MarkGone { agent: harness.instances("a/db")[0].agent });
-    assert_eq!(serving_on(&mut harness).len(), 1);
-
-    let mut harness = running(database(1, 100));
-    let (instance, before) = (harness.instances("a/db").remove(0), ids(&harness));
-    harness.call(MarkGone { agent: instance.agent });
-    for is_defined_again in [false, true] {
-        if is_defined_again {
-            let deleted = vec![path("a/db")];
-            let change = Change { deleted, keeps_volumes: true, force: true, ..Change::default() };
-            harness.request(&Command::Change(change)).expect("accepted");
-            harness.run(5, |_| ());
-            harness.deploy("a/db", database(1, 100), Scale::Count(1));
+fn a_service_of_any_format_waits_for_the_volume_of_a_gone_agent() {
+    for spec in [database(1, 100), Spec { definition: "{}".into(), ..database(1, 100) }] {
+        let mut harness = running(spec.clone());
+        let (instance, before) = (harness.instances("a/db").remove(0), ids(&harness));
+        harness.call(MarkGone { agent: instance.agent });
+        for is_defined_again in [false, true] {
+            if is_defined_again {
+                let deleted = vec![path("a/db")];
+                let change =
+                    Change { deleted, keeps_volumes: true, force: true, ..Change::default() };
+                harness.request(&Command::Change(change)).expect("accepted");
+                harness.run(5, |_| ());
+                harness.deploy("a/db", spec.clone(), Scale::Count(1));
+            }
+            harness.run(20, |it| assert_eq!(it.serving("a/db"), 0));
+            assert_eq!(states(&harness), [VolumeState::Lost]);
+            assert_reason(&harness, "a/db", "the volume of instance 0 is lost");
         }
-        harness.run(20, |it| assert_eq!(it.serving("a/db"), 0));
-        assert_eq!(states(&harness), [VolumeState::Lost]);
-        assert_reason(&harness, "a/db", "the volume of instance 0 is lost");
+        harness.request(&Command::Wipe(vec![(path("a/db"), instance.id)])).expect("accepted");
+        assert_eq!(serving_on(&mut harness).len(), 1);
+        assert_ne!(ids(&harness), before);
     }
-    harness.request(&Command::Wipe(vec![(path("a/db"), instance.id)])).expect("accepted");
-    assert_eq!(serving_on(&mut harness).len(), 1);
-    assert_ne!(ids(&harness), before);
 }
 
 #[test]
