@@ -47,7 +47,8 @@ impl Step<'_> {
         let (state, level) = (&self.scheduler.state, view.cluster.cluster.feature_level);
         let is_temporary = is_temporary == Some(true) && level >= FeatureLevel::SAFE_DEFAULTS;
         let found = Replica { contents, is_temporary, ..known };
-        let is_rescued = needs_rescue((state, view), (service, instance), found);
+        let has_exited = status.state.is_terminal();
+        let is_rescued = needs_rescue((state, view), (service, instance), found, has_exited);
         // An operation takes the latest result, so that it proceeds once the files are deleted.
         let is_awaited = instance.stopping.is_none()
             && view
@@ -56,8 +57,7 @@ impl Step<'_> {
                 .get(&instance.agent)
                 .is_some_and(|it| state.operations.inspects(it));
         let is_more = (contents, found.has_files()) > (known.contents, known.has_files());
-        let counts = (is_more || is_awaited && contents.is_some())
-            && (is_rescued || !status.state.is_terminal());
+        let counts = (is_more || is_awaited && contents.is_some()) && (is_rescued || !has_exited);
         let known = if counts { found } else { known };
         let replica = Replica {
             is_rescued: known.is_rescued || is_rescued,

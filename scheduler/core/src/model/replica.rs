@@ -31,7 +31,7 @@ pub struct Replica {
     /// The most that its agent has found in the container.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub contents: Option<Contents>,
-    /// Whether it wrote files while a move stopped it. Its container is then kept until it runs again or is outdated.
+    /// Whether it had files when it stopped. Its container is then kept until it runs again or is outdated.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_rescued: bool,
     /// Whether all files that its agent has found are temporary.

@@ -1,4 +1,4 @@
-//! Keeps planned moves from destroying data in a container's writable layer or memory.
+//! Keeps moves and restarts from destroying data in a container's writable layer or memory.
 
 use std::fmt;
 
@@ -100,30 +100,45 @@ pub(crate) fn needs_inspection(service: &Service) -> bool {
         && !crate::planted("MoveDeletesFiles")
 }
 
-/// Returns whether the container of a stopping instance must be kept, because its agent has `found` files in it.
+/// Returns whether the container of an instance that stops or `has_exited` must be kept, because its agent has `found` files
+/// in it and its successor may start on another host.
 pub(crate) fn needs_rescue(
     (state, view): (&State, View<'_>),
     (service, instance): (&Service, &Instance),
     found: Replica,
+    has_exited: bool,
 ) -> bool {
-    let Some(stopping) = instance.stopping.filter(|_| needs_inspection(service)) else {
+    if !needs_inspection(service) {
         return false;
-    };
+    }
+    let stopping = instance.stopping;
     let is_host_leaving =
         view.cluster.agents.get(&instance.agent).is_none_or(|own| own.drain.is_some())
-            || stopping.evacuation == Some(Evacuation::Shutdown)
+            || stopping.is_some_and(|it| it.evacuation == Some(Evacuation::Shutdown))
             || maintenance_period(view, instance.agent).is_some_and(|own| own.contains(&view.now));
     // No request is behind a move for the spread, so even temporary files undo it.
-    if stopping.cause == StopCause::Evacuated && !is_host_leaving {
+    if instance.is_stopped_for(StopCause::Evacuated) && !is_host_leaving {
         let known = instance.replica.and_then(|replica| replica.contents);
         return found.contents == Some(Contents::Files) && known < found.contents;
     }
     let drain = state.operations.drain_of(instance.agent).map(|(_, drain)| drain);
-    let may_move = match stopping.cause {
-        StopCause::Evacuated | StopCause::Preempted => true,
-        // The move of its volumes stops it.
-        StopCause::Requested => drain.is_some(),
-        _ => service.current.spec.lifecycle.stopped,
+    let may_move = match stopping.map(|it| it.cause) {
+        None => has_exited,
+        Some(
+            StopCause::Evacuated
+            | StopCause::Preempted
+            | StopCause::Requested
+            | StopCause::TaskFailed,
+        ) => true,
+        Some(StopCause::Outdated) if service.keeps_container(instance, &service.current) => true,
+        // These give the container up, unless they only stop the service.
+        Some(
+            StopCause::Outdated
+            | StopCause::Surplus
+            | StopCause::Unhealthy
+            | StopCause::Wiped
+            | StopCause::Removed,
+        ) => service.current.spec.lifecycle.stopped,
     };
     may_move
         && found.has_files()

@@ -377,14 +377,15 @@ fn undo_move(
 fn is_usurper(view: View<'_>, service: &Service, version: &Version, instance: &Instance) -> bool {
     let Some(own) = instance.replica else { return false };
     service.dormant_replicas().any(|(last, replica)| {
-        let is_updated = last.silence.is_none()
-            && last.stopping.is_none_or(|it| it.cause == StopCause::Outdated);
-        let has_returned = !last.is_stopped_for(StopCause::Evacuated)
-            && view.cluster.agents.get(&last.agent).is_some_and(|it| it.is_active());
+        let is_replaced = last.silence.is_none()
+            && last
+                .stopping
+                .is_none_or(|it| matches!(it.cause, StopCause::Outdated | StopCause::Evacuated));
+        let has_returned = view.cluster.agents.get(&last.agent).is_some_and(|it| it.is_active());
         replica.number == own.number
             && replica.created_at < own.created_at
             && replica.has_data
             && last.passes_data_to(version)
-            && (is_updated || has_returned && !own.has_data)
+            && (is_replaced || has_returned && !own.has_data)
     })
 }

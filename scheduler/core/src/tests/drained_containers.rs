@@ -2,20 +2,23 @@
 
 use std::sync::Arc;
 
-use statemachine::agent::DrainAgent;
+use platform_state::backups::{Command, Phase};
+use statemachine::agent::{Deactivate, DrainAgent, Reactivate};
+use statemachine::resources::Scalar;
 use statemachine::{AgentId, TaskState};
 use task_preparation::replica::{Contents, Order, ReplicaStatus};
 
 use super::contact::disconnect;
-use super::operations::{drain, submit, verdict, waits_of};
+use super::operations::{drain, run, submit, verdict, waits_of};
 use super::retirements::{gone, named};
-use super::transfers::add_host;
+use super::transfers::{add_host, request};
 use super::with_needs;
 use crate::model::operations::{Drain, DrainOptions, Submission, Verdict, Work};
-use crate::model::{Instance, Scale, Spec};
+use crate::model::{Instance, Scale, Spec, Uuid};
 use crate::operations::Wait;
+use crate::services::{self, Change, Definition, Treatment};
 use crate::template::{Container, Image, Runtime, Template};
-use crate::testing::{Harness, path, spec};
+use crate::testing::{Harness, definition, path, spec};
 
 const FIRST: AgentId = AgentId(0);
 const ID: &str = "web";
@@ -154,6 +157,91 @@ fn a_container_that_stops_with_files_stays_on_its_drained_host() {
     assert!(service.dormant_replicas().any(|(last, own)| last.agent == FIRST && own.is_rescued));
     let cause = submit(&mut harness, gone(&[])).expect_err("it has files").to_string();
     assert!(cause.contains("--discard '/web'"), "{cause}");
+}
+
+#[test]
+fn a_restart_on_a_full_host_keeps_a_container_with_files() {
+    for (is_crash, is_temporary) in [(true, false), (false, false), (true, true)] {
+        let mut harness = running(typed(1));
+        let container = first(&harness).replica.expect("a replica").container;
+        // It takes the whole host before the replica can restart.
+        let mut large = with_needs(spec(1), |needs| {
+            (needs.role, needs.tasks[0].cpus) = ("*".into(), Scalar(8000))
+        });
+        large.priority = 1;
+        harness.call(Deactivate { agent: AgentId(1) });
+        harness.call(Deactivate { agent: FIRST });
+        if !is_crash {
+            let services =
+                vec![Definition { restart: true, ..definition(ID, typed(1), Scale::Count(1)) }];
+            let treatments = [(path(ID), Treatment::Keep)].into_iter().collect();
+            let change = Change { services, treatments, ..Change::default() };
+            harness.request(&services::Command::Change(change)).expect("accepted");
+            harness.pass_ms(1000);
+            assert!(first(&harness).stopping.is_some());
+        }
+        let state = if is_crash { TaskState::Failed } else { TaskState::Killed };
+        report(&mut harness, state, found(Contents::Files, is_temporary));
+        harness.deploy("large", large, Scale::Count(1));
+        harness.call(Reactivate { agent: FIRST });
+        harness.run(3, |_| ());
+        assert_eq!(harness.serving("large"), 1);
+        harness.call(Reactivate { agent: AgentId(1) });
+        assert_eq!(hosts(&mut harness), [AgentId(1)]);
+        let service = harness.state().services[&path(ID)].clone();
+        let kept: Vec<_> =
+            service.dormant_replicas().map(|(_, it)| (it.number, it.container)).collect();
+        assert_eq!(kept, Vec::from_iter((!is_temporary).then_some((2, container))));
+    }
+}
+
+/// Drains the first host, whose replica first writes to its volume while it stops. Returns the operation and the replica.
+fn saved_in_drain() -> (Harness, u64, Uuid) {
+    let mut harness = running(typed(1));
+    let number = submit(&mut harness, drain(FIRST, false)).expect("admitted");
+    let empty = ReplicaStatus { has_volumes: true, ..found(Contents::Empty, false) };
+    report(&mut harness, TaskState::Running, empty.clone());
+    let id = first(&harness).replica.expect("a replica").id;
+    for _ in 0..30 {
+        if first(&harness).stopping.is_some() {
+            break;
+        }
+        let starting = harness.due_reports().into_iter().filter(|it| it.1 == TaskState::Running);
+        starting.for_each(|(task, state)| harness.report(&task, state, None));
+        harness.pass_ms(1000);
+    }
+    assert!(first(&harness).stopping.is_some() && harness.instances(ID).len() == 2);
+    report(&mut harness, TaskState::Killed, ReplicaStatus { has_data: true, ..empty });
+    assert_eq!((hosts(&mut harness), verdict(&harness, number)), (vec![], None));
+    assert!(matches!(
+        waits_of(&harness, number)[..],
+        [Wait::Transfer { .. }, Wait::Recovery { .. }]
+    ));
+    (harness, number, id)
+}
+
+#[test]
+fn a_drain_moves_a_volume_that_is_first_written_at_the_stop() {
+    let (mut harness, number, id) = saved_in_drain();
+    run(&mut harness, 10);
+    assert_eq!(
+        (hosts(&mut harness), verdict(&harness, number)),
+        (vec![AgentId(1)], Some(Verdict::Succeeded))
+    );
+    assert!(harness.instances(ID)[0].replica.is_some_and(|own| own.id == id && own.has_data));
+}
+
+#[test]
+fn a_replica_restarts_on_its_host_if_that_move_fails() {
+    let (mut harness, number, id) = saved_in_drain();
+    let (transfer, _) = harness.state().platform.backups.active().next().expect("a move");
+    let phase = Phase::Failed("no space".into());
+    request(&mut harness, Command::AdvanceTransfer { number: transfer, phase }).expect("accepted");
+    assert_eq!(hosts(&mut harness), [FIRST]);
+    assert!(first(&harness).replica.is_some_and(|own| own.id == id && own.has_data));
+    assert!(
+        matches!(verdict(&harness, number), Some(Verdict::Failed(cause)) if cause.contains("no space"))
+    );
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //!
 //! The agent stays active during the moves, so that a service which crashes can restart on its volumes.
 
+mod late_data;
 mod plan;
 mod removal;
 mod tasks;
@@ -35,6 +36,13 @@ fn is_complete(state: &State, view: View<'_>, service: &Service) -> bool {
 fn transfer_wait((number, transfer): (u64, &Arc<Transfer>)) -> Wait {
     let volumes = transfer.volumes.iter().map(|(volume, _)| volume.describe()).collect();
     Wait::Transfer { number, volumes, phase: transfer.phase.name() }
+}
+
+fn recovery_wait(Context { state, view, .. }: Context<'_>, service: &Service) -> Wait {
+    Wait::Recovery {
+        service: service.id.clone(),
+        reason: status(state, view, service).wait(state, view),
+    }
 }
 
 impl Drain {
@@ -246,7 +254,9 @@ impl Driver for Drain {
                 None => Some(Move::end(Verdict::Cancelled("the agent was reactivated".into()))),
                 Some(drain) if drain.runs() => self
                     .stop_unplaceable(context)
-                    .or_else(|| drain.mark_gone.then(|| self.resume_removal(context))?),
+                    .or_else(|| drain.mark_gone.then(|| self.resume_removal(context))?)
+                    .or(self.move_late_data(context)?),
+                Some(_) if self.has_late_data(context) => self.move_late_data(context)?,
                 Some(_) if self.options.mark_gone => Some(self.remove(context)?),
                 Some(_) => Some(Move::end(Verdict::Succeeded)),
             }),
@@ -257,10 +267,8 @@ impl Driver for Drain {
         let Context { state, view, .. } = context;
         match self.stage {
             DrainStage::Starting | DrainStage::Recovering => {
-                let services = self.recovering(context).map(|service| Wait::Recovery {
-                    service: service.id.clone(),
-                    reason: status(state, view, service).wait(state, view),
-                });
+                let services =
+                    self.recovering(context).map(|service| recovery_wait(context, service));
                 self.other_transfer(context)
                     .map(transfer_wait)
                     .into_iter()
@@ -273,7 +281,11 @@ impl Driver for Drain {
                 let own = state.platform.backups.active().filter(|(own, _)| *own == number);
                 own.map(transfer_wait).chain(tasks::turn_waits(state, view, self.agent)).collect()
             }
-            DrainStage::Draining => draining_waits(state, view, self.agent),
+            DrainStage::Draining => {
+                let mut waits = self.late_data_waits(context);
+                waits.extend(draining_waits(state, view, self.agent));
+                waits
+            }
         }
     }
 
