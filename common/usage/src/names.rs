@@ -5,6 +5,8 @@ pub const NAMESPACE_PREFIX: &str = "namespace:";
 /// Separates a namespace from the name of one of its frameworks. No service's id has a colon.
 const FRAMEWORK_MARK: &str = "/framework:";
 const FRAMEWORK_NAME_LENGTH: usize = 100;
+/// The number of hexadecimal digits that distinguish the names of frameworks.
+const HASH_LENGTH: usize = 12;
 const UUID_LENGTH: usize = 36;
 /// How many of the last digits of an instance's UUID are in its name. They are random.
 const SUFFIX_LENGTH: usize = 6;
@@ -59,13 +61,18 @@ pub fn workload_of(id: &str) -> Option<String> {
 }
 
 /// Returns the workload that a namespace's framework is listed as: `/prod/framework:dask`. It is a valid file name too.
+/// A name that must be changed for that ends in `@` and its hash, so that different names have different workloads.
 pub fn framework_workload(namespace: &str, name: &str) -> String {
     let plain = |text: &str| -> String {
         let kept =
             |it: char| if it.is_ascii_alphanumeric() || "._".contains(it) { it } else { '-' };
         text.chars().take(FRAMEWORK_NAME_LENGTH).map(kept).collect()
     };
-    format!("/{}{FRAMEWORK_MARK}{}", plain(namespace), plain(name))
+    let mut own = plain(name);
+    if own != name {
+        own = format!("{own}@{}", &blake3::hash(name.as_bytes()).to_hex()[..HASH_LENGTH]);
+    }
+    format!("/{}{FRAMEWORK_MARK}{own}", plain(namespace))
 }
 
 /// Returns the [`framework_workload`] for the fields of a `FrameworkInfo`, if its principal is a namespace's.
@@ -134,7 +141,7 @@ mod tests {
     #[test]
     fn a_framework_is_a_workload_that_no_task_id_can_claim() {
         let workload = of_framework("namespace:prod", "Spark ~/π").expect("a namespace's");
-        assert_eq!(workload, "/prod/framework:Spark----");
+        assert!(workload.starts_with("/prod/framework:Spark----@"), "{workload}");
         assert_eq!(of_framework("prod", "spark"), None);
         let names = ["prod", "prod/Spark ~/π", &workload, "pro", "prod/Spark", "Spark ~/π"];
         assert_eq!(
@@ -143,6 +150,20 @@ mod tests {
         );
         let forged = "prod_framework:dask.instance-0199c1f2-7a10-7000-8000-1c2d3e3f2a91";
         assert_eq!(workload_of(forged), None);
+    }
+
+    #[test]
+    fn different_frameworks_have_different_workloads() {
+        let (long, spaced) = ("a".repeat(FRAMEWORK_NAME_LENGTH), framework_workload("p", "a b"));
+        let imitation = spaced.strip_prefix("/p/framework:").expect("the prefix");
+        let names =
+            ["a b", "a-b", "a/b", imitation, &long, &format!("{long}1"), &format!("{long}2")];
+        let workloads = names.map(|name| framework_workload("p", name));
+        assert_eq!(workloads[1], "/p/framework:a-b");
+        for (name, own) in names.iter().zip(&workloads) {
+            let selected = workloads.iter().filter(|it| selects(&format!("p/{name}"), it));
+            assert_eq!(Vec::from_iter(selected), [own], "{name}");
+        }
     }
 
     #[test]
