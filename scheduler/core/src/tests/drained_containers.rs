@@ -166,7 +166,7 @@ fn a_restart_on_a_full_host_keeps_a_container_with_files() {
         let container = first(&harness).replica.expect("a replica").container;
         // It takes the whole host before the replica can restart.
         let mut large = with_needs(spec(1), |needs| {
-            (needs.role, needs.tasks[0].cpus) = ("*".into(), Scalar(8000))
+            (needs.role, needs.tasks[0].cpus) = ("*".into(), Scalar(8000));
         });
         large.priority = 1;
         harness.call(Deactivate { agent: AgentId(1) });
