@@ -227,7 +227,10 @@ impl<'a> Link<'a> {
     }
 
     fn clock_fault(&self) -> Option<String> {
-        self.master.feed.report(self.agent.id, |all| &all.clock)?.fault()
+        self.master
+            .feed
+            .report(self.agent.id, |all| &all.clock)?
+            .fault(&agent_channel::Clock::read())
     }
 
     /// Returns the path under which the agent publishes the sandbox with the virtual path `directory`. On a Mesos agent,
