@@ -179,8 +179,9 @@ def run(mesolith: str, rng: Random) -> None:
             run_half(ledgers, batch, [store, TeamFramework(lab, "first")], schedule, rng)
             footprint = leaks.baseline(hosts)
             run_half(ledgers, batch, [store, TeamFramework(lab, "second")], schedule, rng)
+        try:
             leaks.check(hosts, footprint)
-        masters = hosts.masters()
-        for host in masters:
-            host.stop()
-            hosts.cli("replay", "verify", host.work_dir / "master", env=hosts.environment)
+        finally:
+            for host in hosts.masters():
+                host.stop()
+                site.admin("replay", "verify", host.work_dir / "master", env=hosts.environment)

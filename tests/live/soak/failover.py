@@ -34,12 +34,22 @@ class LossyLedger(SoakLedger):
         return status
 
     def check_losses(self, site: Site) -> None:
-        events = [json.loads(it) for it in site.admin("events", "--json", "--event=FailoverCompleted").splitlines()]
-        periods = [[int(it[key]) / 1000 for key in ("saved_at_ms", "stopped_at_ms")] for it in events]
+        periods = [[int(it[key]) / 1000 for key in ("saved_at_ms", "stopped_at_ms")] for it in completed(site)]
         site.step(f"{len(periods)} failovers have lost {len(self.missing)} commits")
         assert periods and all(end - start <= MAX_LOSS_SECONDS for start, end in periods), periods
         for sent, acknowledged in self.missing:
             assert any(start <= acknowledged and sent <= end for start, end in periods), (sent, acknowledged, periods)
+
+
+def completed(site: Site) -> list[dict[str, Any]]:
+    """Returns the events of the completed failovers, once there is a leader."""
+
+    def attempt() -> list[str]:
+        result = site.admin("events", "--json", "--event=FailoverCompleted", check=False)
+        return [] if result.returncode else [result.stdout]
+
+    [output] = wait("the events", attempt, site.timeout)
+    return [json.loads(it) for it in output.splitlines()]
 
 
 def outlook(site: Site) -> dict[str, Any]:

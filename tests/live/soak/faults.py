@@ -7,6 +7,7 @@ from random import Random
 
 from cluster import kill
 from daemons import wait
+from data_loss.failover import avoiding
 from data_loss.site import Site
 from managed import Host, ip
 
@@ -52,10 +53,11 @@ def lose_holder(site: Site, _: Random) -> contextlib.AbstractContextManager[str]
 
 
 def fail_over(site: Site) -> None:
-    """Cuts the holder off until another host has its service."""
-    with cut_off(holder := site.owner(failover.VOLUME)) as description:
+    """Cuts the holder off until another host has taken over."""
+    holder, count = site.owner(failover.VOLUME), len(failover.completed(site))
+    with cut_off(holder) as description, avoiding(site, holder):
         site.step(f"{description} until its database has failed over")
-        failover.await_outlook(site, "the failover", lambda it: it.get("host") not in (None, holder.name))
+        failover.await_outlook(site, "the failover", lambda _: len(failover.completed(site)) > count)
 
 
 @contextlib.contextmanager
