@@ -23,9 +23,8 @@ SECONDS = range(10, 21)
 FRAMEWORK = "py"
 # More than all hosts can run.
 QUEUED_TASKS = 30
-# The part of the mean number of tasks that each must complete. The framework loses time when it looks for a new leader, and on a busy
-# machine the tasks with an image start slowly. The scenario `shares` measures the shares exactly.
-SHARE_MIN = 0.5
+# The part of an equal share that each must get. The framework also loses time when it looks for a new leader.
+SHARE_MIN = 0.75
 
 
 def command(index: int | str, ledger: str) -> str:
