@@ -29,7 +29,7 @@ use crate::{exec_in_container, memory_directory};
 
 /// How many containers one shim runs. Each leaks a little memory that its first process allocated before `exec`.
 const CONTAINERS_MAX: u32 = 32;
-/// A shim is not reused after this much CPU time, in ticks of 10 ms. Reuse only matters for shorter containers.
+/// Outside a slot, a shim is not reused after this much CPU time, in ticks of 10 ms. Reuse only matters for shorter containers.
 const CPU_TICKS_MAX: u64 = 5;
 
 /// Exit status of a shim whose container was already claimed.
@@ -164,12 +164,14 @@ fn run(
             && slot.succeeded(running.spec());
         exit.slot_failure = slot.take_failure();
     }
-    let may_continue = may_continue && (slot.is_none() || exit.leaves_slot);
+    // A slot has its own limit for each task, and would lose its template with the shim.
+    let is_worth_reuse =
+        may_continue && if slot.is_some() { exit.leaves_slot } else { is_nearly_new(own_process) };
     // The agent may be stopped. If this fails, it repeats the removal with the runtime directory.
     let _ = memory_directory::remove(&directory.0);
     let is_single = exit.position.is_none_or(|it| it == 0);
     // Only this process knows the status, so it waits for disk space.
-    if may_continue && is_single && exit.killed.is_none() && is_nearly_new(own_process) {
+    if is_worth_reuse && is_single && exit.killed.is_none() {
         let record = retry_while_disk_is_full(DISK_FULL_RETRY_DELAY, || directory.add_exit(&exit));
         // The agent reuses only a directory with nothing but its own files.
         let _ = std::fs::remove_file(directory.streams());
