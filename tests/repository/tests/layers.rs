@@ -40,7 +40,7 @@ const LAYERS: &[(&str, &str)] = &[
         "credentials tags program pipe measure version restic listing disks append_only kept orders api",
     ),
     ("scheduler/compose", "limits node yaml redact syntax model load translate"),
-    ("platform/channel", "proto reports message convert codec rpc stored view_file feed"),
+    ("platform/channel", "proto clock reports message convert codec rpc stored view_file feed"),
     ("platform/identity", "token session api oidc contexts"),
     (
         "platform/images",

@@ -31,7 +31,7 @@ use crate::{Entry, EntryWriter, Host, Options, Record, Scheduler, State};
 pub struct Harness {
     pub host: TestHost,
     pub scheduler: Scheduler,
-    /// Whether each entry also checks a snapshot, which is slow for a large state.
+    /// Whether each entry that changes the scheduler's state also checks a snapshot, which is slow for a large state.
     pub checks_snapshots: bool,
     /// Whether the effects of an entry stay in the world until a test takes them.
     pub keeps_effects: bool,
@@ -141,10 +141,10 @@ impl Harness {
         });
         assert!(is_idle, "the scheduler does not become idle");
         let bytes = std::mem::take(&mut self.host.writer).finish(Batch::join(now, &[]));
-        self.replica
-            .apply_records(now, &Entry::decode(&bytes).expect("the entry decodes").scheduler);
+        let records = Entry::decode(&bytes).expect("the entry decodes").scheduler;
+        self.replica.apply_records(now, &records);
         assert_eq!(&*self.replica, self.state(), "a replica differs");
-        if self.checks_snapshots {
+        if self.checks_snapshots && !records.is_empty() {
             assert_eq!(
                 State::decode(&self.replica.encode()).as_ref(),
                 Ok(self.state()),
