@@ -124,12 +124,11 @@ pub(crate) fn needs_rescue(
     let drain = state.operations.drain_of(instance.agent).map(|(_, drain)| drain);
     let may_move = match stopping.map(|it| it.cause) {
         None => has_exited,
-        Some(
-            StopCause::Evacuated
-            | StopCause::Preempted
-            | StopCause::Requested
-            | StopCause::TaskFailed,
-        ) => true,
+        Some(StopCause::Evacuated | StopCause::Preempted | StopCause::TaskFailed) => true,
+        // The replica that has the data replaces a usurper.
+        Some(StopCause::Requested) => {
+            drain.is_some() || !is_usurper(view, service, &service.current, instance)
+        }
         Some(StopCause::Outdated) if service.keeps_container(instance, &service.current) => true,
         // These give the container up, unless they only stop the service.
         Some(
@@ -144,6 +143,29 @@ pub(crate) fn needs_rescue(
         && found.has_files()
         && view.cluster.cluster.feature_level >= FeatureLevel::SAFE_DEFAULTS
         && drain.is_none_or(|drain| !drain.discarded.covers(&HostData::Files(service.id.clone())))
+}
+
+/// Returns whether an instance started beside a predecessor that turned out to have data: one that saves when it is
+/// stopped, or one whose host has returned. In that case, an instance that has data itself stays.
+pub(super) fn is_usurper(
+    view: View<'_>,
+    service: &Service,
+    version: &Version,
+    instance: &Instance,
+) -> bool {
+    let Some(own) = instance.replica else { return false };
+    service.dormant_replicas().any(|(last, replica)| {
+        let is_replaced = last.silence.is_none()
+            && last
+                .stopping
+                .is_none_or(|it| matches!(it.cause, StopCause::Outdated | StopCause::Evacuated));
+        let has_returned = view.cluster.agents.get(&last.agent).is_some_and(|it| it.is_active());
+        replica.number == own.number
+            && replica.created_at < own.created_at
+            && replica.has_data
+            && last.passes_data_to(version)
+            && (is_replaced || has_returned && !own.has_data)
+    })
 }
 
 /// Iterates over the rescued replicas that do not run, and that `version` can still start.

@@ -7,7 +7,7 @@ use statemachine::cluster::FeatureLevel;
 use statemachine::{AgentId, Reason};
 use task_preparation::replica::{CAPABILITY, container_of};
 
-use super::container_data::{displaces_rescued, is_spare, rescued};
+use super::container_data::{displaces_rescued, is_spare, is_usurper, rescued};
 use super::outdated::copy_hold;
 use super::stateful::DataHold;
 use super::stop::withdrawal;
@@ -369,23 +369,5 @@ fn undo_move(
             instance: last.id,
             replica: Replica { number, ..replica },
         })
-    })
-}
-
-/// Returns whether an instance started beside a predecessor that turned out to have data: one that saves when it is
-/// stopped, or one whose host has returned. In that case, an instance that has data itself stays.
-fn is_usurper(view: View<'_>, service: &Service, version: &Version, instance: &Instance) -> bool {
-    let Some(own) = instance.replica else { return false };
-    service.dormant_replicas().any(|(last, replica)| {
-        let is_replaced = last.silence.is_none()
-            && last
-                .stopping
-                .is_none_or(|it| matches!(it.cause, StopCause::Outdated | StopCause::Evacuated));
-        let has_returned = view.cluster.agents.get(&last.agent).is_some_and(|it| it.is_active());
-        replica.number == own.number
-            && replica.created_at < own.created_at
-            && replica.has_data
-            && last.passes_data_to(version)
-            && (is_replaced || has_returned && !own.has_data)
     })
 }

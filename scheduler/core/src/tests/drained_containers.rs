@@ -48,8 +48,17 @@ fn first(harness: &Harness) -> Arc<Instance> {
         .expect("it is on its first host")
 }
 
-fn report(harness: &mut Harness, state: TaskState, mut status: ReplicaStatus) {
+fn report(harness: &mut Harness, state: TaskState, status: ReplicaStatus) {
     let instance = first(harness);
+    report_of(harness, &instance, state, status);
+}
+
+fn report_of(
+    harness: &mut Harness,
+    instance: &Instance,
+    state: TaskState,
+    mut status: ReplicaStatus,
+) {
     status.id = instance.id.to_string();
     let task =
         harness.state().task(harness.cluster(), &instance.tasks[0].id).expect("a task").clone();
@@ -195,6 +204,36 @@ fn a_restart_on_a_full_host_keeps_a_container_with_files() {
     }
 }
 
+/// Starts a second instance, until the first one is stopping. Returns both.
+fn start_successor(harness: &mut Harness) -> (Arc<Instance>, Arc<Instance>) {
+    for _ in 0..30 {
+        let (mut old, mut new): (Vec<_>, Vec<_>) =
+            harness.instances(ID).into_iter().partition(|it| it.stopping.is_some());
+        if let Some(both) = old.pop().zip(new.pop()) {
+            return both;
+        }
+        let starting = harness.due_reports().into_iter().filter(|it| it.1 == TaskState::Running);
+        starting.for_each(|(task, state)| harness.report(&task, state, None));
+        harness.pass_ms(1000);
+    }
+    panic!("no successor has started");
+}
+
+#[test]
+fn an_update_keeps_no_successor_that_has_made_way_for_late_data() {
+    let mut harness = running(typed(1));
+    let empty = ReplicaStatus { has_volumes: true, ..found(Contents::Empty, false) };
+    report(&mut harness, TaskState::Running, empty.clone());
+    harness.deploy(ID, typed(2), Scale::Count(1));
+    let (old, usurper) = start_successor(&mut harness);
+    report_of(&mut harness, &old, TaskState::Killed, ReplicaStatus { has_data: true, ..empty });
+    assert!(harness.instances(ID).iter().any(|it| it.id == usurper.id && it.stopping.is_some()));
+    report_of(&mut harness, &usurper, TaskState::Killed, found(Contents::Files, false));
+    assert_eq!(hosts(&mut harness), [FIRST]);
+    assert_eq!(first(&harness).replica.map(|it| it.id), old.replica.map(|it| it.id));
+    assert_eq!(harness.state().services[&path(ID)].dormant_replicas().count(), 0);
+}
+
 /// Drains the first host, whose replica first writes to its volume while it stops. Returns the operation and the replica.
 fn saved_in_drain() -> (Harness, u64, Uuid) {
     let mut harness = running(typed(1));
@@ -202,15 +241,7 @@ fn saved_in_drain() -> (Harness, u64, Uuid) {
     let empty = ReplicaStatus { has_volumes: true, ..found(Contents::Empty, false) };
     report(&mut harness, TaskState::Running, empty.clone());
     let id = first(&harness).replica.expect("a replica").id;
-    for _ in 0..30 {
-        if first(&harness).stopping.is_some() {
-            break;
-        }
-        let starting = harness.due_reports().into_iter().filter(|it| it.1 == TaskState::Running);
-        starting.for_each(|(task, state)| harness.report(&task, state, None));
-        harness.pass_ms(1000);
-    }
-    assert!(first(&harness).stopping.is_some() && harness.instances(ID).len() == 2);
+    start_successor(&mut harness);
     report(&mut harness, TaskState::Killed, ReplicaStatus { has_data: true, ..empty });
     assert_eq!((hosts(&mut harness), verdict(&harness, number)), (vec![], None));
     assert!(matches!(
