@@ -42,6 +42,8 @@ class Batch:
             flags += ["--preemptible", "--parallelism=4"] if team is borrower else []
             script = command("$MESOLITH_JOB_INDEX", "/ledger")
             team.member("job", "run", f"{team.namespace}.array", *flags, "--retry-delay=1s", "--detach", "--", script)
+            # Only a run that has started can be paused.
+            wait("the first task", lambda team=team: time.sleep(1) or self.array(team)["running"], team.timeout)
             team.member("job", "pause", f"{team.namespace}.array")
         (self.ledgers / FRAMEWORK).mkdir()
         credential = json.loads(site.admin("framework", "create", FRAMEWORK, "--user=root", "--allow-plaintext"))
