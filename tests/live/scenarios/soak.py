@@ -3,7 +3,7 @@ The first also runs etcd. A third has a database that fails over, a service that
 idle CPUs. A fourth runs its own framework.
 
 Ledgers outside the cluster check that no acknowledged write is lost unreported, no volume has two writers, no framework's task starts
-twice, and no tenant starves.
+twice, and the shares are fair.
 The hosts must retain no more after the second half than after the first. `SOAK_MINUTES` is the duration, by default 60.
 """
 

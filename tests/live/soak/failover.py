@@ -10,7 +10,7 @@ from data_loss.site import Site
 
 from .ledger import SoakLedger
 
-MAX_LOSS_SECONDS = 300
+MAX_LOSS_SECONDS = 120
 SERVICE = "/guest/guest-bank/web"
 VOLUME = "/guest/guest-bank/sqlite"
 
