@@ -31,10 +31,10 @@ const PROBES_MAX: usize = 64;
 const NAME_BYTES_MAX: usize = 300;
 
 pub(crate) async fn handle(call: &Call<'_>) -> Result<Response<Body>, ApiError> {
-    call.term()?;
     if call.is(&routes::NETWORK) {
         return long_poll::serve_json(call.master, call.parts, || show(call), Clone::clone).await;
     }
+    call.term()?;
     serve! { call;
         CONFIGURE_NETWORK(settings) => configure(call, &settings).await?,
         EXPLAIN_CONNECTION => explain(call).await?,

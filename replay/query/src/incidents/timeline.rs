@@ -14,7 +14,7 @@ use platform_state::conditions::Code;
 use platform_state::webhooks::Severity;
 use scheduler_core::Event;
 use scheduler_core::model::{Path, Service};
-use statemachine::Time;
+use statemachine::{AgentId, Time};
 
 use super::conditions;
 use super::dependencies::Graph;
@@ -61,6 +61,8 @@ struct Surroundings {
     /// The paths of those, of their other clients, and of the groups and namespaces above them.
     paths: BTreeSet<String>,
     hosts: BTreeSet<String>,
+    /// The agents of those hosts.
+    agents: Vec<AgentId>,
 }
 
 struct Reader<'r, 's> {
@@ -81,7 +83,7 @@ pub(super) fn add(
     let items: Vec<_> = items.map(|item| (Surroundings::of(search, graph, item), item)).collect();
     let mut reader = Reader { search, report, has_values, budget: ENTRIES_MAX };
     let subjects: BTreeSet<_> =
-        items.iter().flat_map(|(around, _)| reader.change_topics(around)).collect();
+        items.iter().flat_map(|(around, _)| around.change_topics()).collect();
     reader.search.look_up(subjects)?;
     for (mut around, item) in items {
         let mut problems = reader.problems(item, &mut around)?;
@@ -128,7 +130,34 @@ impl Surroundings {
         let hosts = agents
             .map(|it| it.description.hostname.to_string())
             .chain(own.filter_map(|it| it.host.clone()));
-        Self { hosts: hosts.collect(), needed, paths }
+        let hosts = hosts.collect();
+        let mut around = Self { needed, paths, hosts: BTreeSet::new(), agents: Vec::new() };
+        around.add_hosts(search, hosts);
+        around
+    }
+
+    fn add_hosts(&mut self, search: &Search<'_>, mut hosts: BTreeSet<String>) {
+        hosts.retain(|it| !self.hosts.contains(it));
+        if !hosts.is_empty() {
+            let agents = search.newest.cluster.agents.values();
+            let named = agents.filter(|it| hosts.contains(&*it.description.hostname));
+            self.agents.extend(named.map(|it| it.id));
+            self.hosts.append(&mut hosts);
+        }
+    }
+
+    fn host_topics(&self) -> Vec<Subject> {
+        self.agents.iter().map(|it| Topic::Host(*it).into()).collect()
+    }
+
+    fn change_topics(&self) -> Vec<Subject> {
+        let categories = [Category::Change, Category::Access, Category::Start];
+        let below = self.paths.iter().flat_map(|path| categories.map(|it| Topic::Below(path, it)));
+        below
+            .chain([Topic::Below("", Category::Change)])
+            .map(Subject::from)
+            .chain(self.host_topics())
+            .collect()
     }
 }
 
@@ -157,23 +186,6 @@ impl Reader<'_, '_> {
         self.budget > 0
     }
 
-    fn host_topics(&self, around: &Surroundings) -> Vec<Subject> {
-        let agents = self.search.newest.cluster.agents.values();
-        let named = agents.filter(|it| around.hosts.contains(&*it.description.hostname));
-        named.map(|agent| Topic::Host(agent.id).into()).collect()
-    }
-
-    fn change_topics(&self, around: &Surroundings) -> Vec<Subject> {
-        let categories = [Category::Change, Category::Access, Category::Start];
-        let below =
-            around.paths.iter().flat_map(|path| categories.map(|it| Topic::Below(path, it)));
-        below
-            .chain([Topic::Below("", Category::Change)])
-            .map(Subject::from)
-            .chain(self.host_topics(around))
-            .collect()
-    }
-
     /// Lists the problems of the hosts and dependencies that were present as an item began, with one line for each object.
     fn problems(&mut self, item: &Incident, around: &mut Surroundings) -> Found<Vec<Incident>> {
         let (onset, report) = (item.onset(), self.report);
@@ -200,11 +212,10 @@ impl Reader<'_, '_> {
             |object| matches!(object, Object::Workload(name) if paths.contains(&path_of(name))),
         )?);
         found.retain(is_present);
-        around.hosts.extend(
-            found.iter().filter(|it| it.task_id.is_some()).filter_map(|it| it.host.clone()),
-        );
+        let hosts = found.iter().filter(|it| it.task_id.is_some()).filter_map(|it| it.host.clone());
+        around.add_hosts(self.search, hosts.collect());
         found.extend(
-            self.failures(self.host_topics(around), onset, |it| matches!(it, Object::Host(_)))?,
+            self.failures(around.host_topics(), onset, |it| matches!(it, Object::Host(_)))?,
         );
         let state = &self.search.newest.scheduler.platform.conditions;
         for condition in state.open.values().chain(state.ended.iter()) {
@@ -305,7 +316,7 @@ impl Reader<'_, '_> {
         let (onset, end) = (item.onset(), members(item).map(|it| it.last).max().unwrap_or(0));
         let first = self.range(onset, SKEW_MS)?.end() + 1;
         let last = *self.range(onset, end.saturating_sub(onset).min(WINDOW_MS))?.end();
-        let mut entries = self.entries(self.change_topics(around), &(first..=last))?;
+        let mut entries = self.entries(around.change_topics(), &(first..=last))?;
         entries.reverse();
         let found = self.read_changes(entries, around)?.into_iter().take(LATER_CHANGES_MAX);
         Ok(found.map(|change| Incident { is_later: true, ..change }).collect())
@@ -314,7 +325,7 @@ impl Reader<'_, '_> {
     /// Lists the latest changes before a moment, newest first. A stop counts for as long as its service stays stopped.
     fn changes(&mut self, onset: u64, around: &Surroundings) -> Found<Vec<Incident>> {
         let range = self.range(onset, SKEW_MS)?;
-        let entries = self.entries(self.change_topics(around), &range)?;
+        let entries = self.entries(around.change_topics(), &range)?;
         let mut found = self.read_changes(entries, around)?;
         found.extend(self.scheduled_runs(onset, around));
         found.sort_by_key(|change| Reverse(change.first));
