@@ -15,8 +15,8 @@ pub struct Live<'a> {
     pub open: &'a dyn Fn(&Sealed) -> Option<String>,
     /// Has the settings of the allocator.
     pub context: Context,
-    /// The keys of the open conditions whose problems are absent now.
-    pub clearing: std::collections::BTreeSet<std::sync::Arc<str>>,
+    /// Returns whether the problem of the open condition with this key is absent now.
+    pub is_clearing: &'a dyn Fn(&str) -> bool,
 }
 
 impl std::fmt::Debug for Live<'_> {

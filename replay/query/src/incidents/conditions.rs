@@ -66,7 +66,8 @@ fn target<'a>(state: &'a State, link: &Link, of: &Condition) -> Option<&'a Condi
 pub(super) fn describe(search: &Search<'_>, condition: &Condition, until: u64) -> Incident {
     let Condition { problem, start, end, .. } = condition;
     let end = end.map(|end| end.0).filter(|end| *end <= until);
-    let is_clearing = end.is_none() && search.replayed.clearing.contains(&problem.key());
+    let is_clearing =
+        end.is_none() && search.live.is_some_and(|it| (it.is_clearing)(&problem.key()));
     let peers = problem.peers.iter().map(ToString::to_string).collect();
     let condition = Some(ConditionClues { is_open: end.is_none() && !is_clearing, peers });
     let is_public =

@@ -106,7 +106,6 @@ pub(crate) fn list(
 ) -> Result<(Report, Replayed), WhyError> {
     let search = &mut Search::new(journal, newest, question.tenancy.as_ref());
     search.live = Some(live);
-    search.replayed.clearing.clone_from(&live.clearing);
     let report = list_with(search, question)?;
     Ok((report, std::mem::take(&mut search.replayed)))
 }

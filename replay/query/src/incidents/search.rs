@@ -1,6 +1,6 @@
 //! Finds entries by their topic, and the hosts of instances and agents that no longer exist.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -61,8 +61,6 @@ pub struct Replayed {
     past: Arc<scheduler_core::State>,
     replays: usize,
     launches: usize,
-    /// See [`Live::clearing`].
-    pub(super) clearing: BTreeSet<Arc<str>>,
 }
 
 /// The journal, with what one query has looked up.

@@ -8,7 +8,7 @@ mod usage;
 mod waiting;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -33,7 +33,7 @@ use crate::frontends::http::body::{self, ApiError, Body};
 use crate::frontends::http::caller;
 use crate::frontends::tasks::fan_out;
 use crate::quorum::leadership::LeaderStatus;
-use crate::service::builtin::{self, Snapshot};
+use crate::service::builtin::Snapshot;
 use crate::service::conditions;
 use crate::service::master::Master;
 
@@ -54,7 +54,8 @@ const WITHOUT_LEADER: &str =
 struct Reader {
     master: Arc<Master>,
     context: Context,
-    clearing: BTreeSet<Arc<str>>,
+    /// Finding these checks every host, so only a report with an open condition does it.
+    clearing: OnceLock<BTreeSet<Arc<str>>>,
 }
 
 impl Reader {
@@ -64,8 +65,10 @@ impl Reader {
             let plaintext = self.master.keyring.open(COMMAND_CONTEXT, sealed).ok()?;
             Some(String::from_utf8_lossy(&plaintext).into_owned())
         };
-        let (context, clearing) = (self.context.clone(), self.clearing.clone());
-        read(&Live { may_read: &may_read, open: &open, context, clearing })
+        let is_clearing =
+            |key: &str| self.clearing.get_or_init(|| clearing(&self.master)).contains(key);
+        let context = self.context.clone();
+        read(&Live { may_read: &may_read, open: &open, context, is_clearing: &is_clearing })
     }
 }
 
@@ -90,8 +93,7 @@ pub(super) async fn handle(
     let (now, permissions) = (master.now(), caller::permissions(master, parts));
     let context =
         Context { now, seed: 0, principal: None, settings: master.queries.settings.clone() };
-    let clearing = builtin::read(master, clearing).await.ok_or_else(reads::busy)?;
-    let reader = Arc::new(Reader { master: master.clone(), context, clearing });
+    let reader = Arc::new(Reader { master: master.clone(), context, clearing: OnceLock::new() });
     let own = reader.clone();
     let read = move |engine: &Engine, request: &Request| {
         own.with_live(request, |live| engine.list_incidents(request, live))
@@ -123,7 +125,8 @@ pub(super) async fn handle(
 }
 
 /// Lists the keys of the open conditions whose problems are absent now.
-fn clearing(master: &Master, snapshot: &Snapshot) -> BTreeSet<Arc<str>> {
+fn clearing(master: &Master) -> BTreeSet<Arc<str>> {
+    let snapshot = Snapshot::latest(master);
     let (state, view) = (&snapshot.machines.scheduler, snapshot.view());
     let open = &state.platform.conditions.open;
     if open.is_empty() || !matches!(master.leadership.now(), LeaderStatus::Leading(_)) {
