@@ -269,14 +269,14 @@ fn inherits(
         "a replica restarts only on its host, after it has stopped",
         || format!("{launched:?} follows {earlier:?}"),
     )?;
-    let is_unconfirmed = |(it, replica): &(&Instance, scheduler_core::model::Replica)| {
-        replica.has_volumes && it.silence.is_some() && it.stopping.is_none()
+    let may_write = |(it, replica): &(&Instance, scheduler_core::model::Replica)| {
+        replica.has_volumes && service.instances.contains_key(&it.id) && it.stopping.is_none()
     };
     require(
-        service.replicas().filter(is_unconfirmed).all(|(_, it)| {
+        service.replicas().filter(may_write).all(|(_, it)| {
             launched.replica.is_none_or(|own| own.number != it.number || earlier.is_some())
         }),
-        "no empty volume replaces one whose host cannot report a write",
+        "no empty volume replaces one that can still be written",
         || format!("{launched:?}"),
     )?;
     let written: std::collections::BTreeSet<u32> =

@@ -90,7 +90,10 @@ fn treatment(service: &Service, agent: AgentId) -> Treatment {
         || version.spec.template.has_group_volumes()
     {
         Treatment::Stop
-    } else if version.spec.is_exclusive || version.spec.lifecycle.step {
+    } else if version.spec.is_exclusive
+        || version.spec.lifecycle.step
+        || service.replicas().any(|(_, replica)| replica.has_volumes)
+    {
         Treatment::Restart
     } else {
         Treatment::Replace

@@ -88,7 +88,6 @@ impl Contacts {
         let mut events = Vec::new();
         for (instance, contact) in contacts {
             let earlier = instance.silence;
-            let policy = policy.filter(|_| instance.replica.is_none_or(|it| !it.has_volumes));
             let silence = (contact == Contact::Absent).then(|| {
                 let since = unreachable_since(view, instance.agent, ping_timeout_ms);
                 let due = since.zip(policy).map(|(at, it)| view.timeout(at, it.replace_after_ms));

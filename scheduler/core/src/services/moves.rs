@@ -25,7 +25,6 @@ pub(crate) enum Progress {
 /// Returns whether no instance has a volume or a host path that a successor elsewhere would lack.
 pub(super) fn is_stateless(service: &Service, version: &Version) -> bool {
     !is_replaced_in_place(service, version)
-        && service.replicas().all(|(_, replica)| !replica.has_volumes)
         && version.spec.template.mount_points().all(|point| match point.backing {
             Backing::HostPath(_) => point.is_read_only,
             // The volume of a driver can be local to its agent.

@@ -18,7 +18,7 @@ use crate::model::{Instance, Path, Replica, Scale, Service, State, StopCause, Uu
 use crate::placement::{Demand, available};
 use crate::template::Backing;
 use crate::volumes::anonymous::home;
-use crate::volumes::users::is_held;
+use crate::volumes::users::{is_held, is_transferred};
 
 /// `REASON_CONTAINER_LAUNCH_FAILED`.
 pub(super) const LAUNCH_FAILED: Reason = Reason(21);
@@ -172,7 +172,11 @@ pub(super) fn send_home(
             demand.homes.push(agent.id);
         } else if instance.may_have_data() && !crate::planted("ReplicaDataLeftBehind") {
             demand.count -= 1;
-            hold = Some(DataHold::Replica { number: replica.number, agent: instance.agent });
+            hold = Some(if is_transferred(state, service, instance) {
+                DataHold::Transfer
+            } else {
+                DataHold::Replica { number: replica.number, agent: instance.agent }
+            });
         } else if has_homes {
             demand.count -= 1;
             hold = Some(DataHold::Home(Some(instance.agent)));

@@ -223,7 +223,7 @@ fn start_successor(harness: &mut Harness) -> (Arc<Instance>, Arc<Instance>) {
 fn an_update_keeps_no_successor_that_has_made_way_for_late_data() {
     let mut harness = running(typed(1));
     let empty = ReplicaStatus { has_volumes: true, ..found(Contents::Empty, false) };
-    report(&mut harness, TaskState::Running, empty.clone());
+    // The update begins before the agent has reported the volume.
     harness.deploy(ID, typed(2), Scale::Count(1));
     let (old, usurper) = start_successor(&mut harness);
     report_of(&mut harness, &old, TaskState::Killed, ReplicaStatus { has_data: true, ..empty });
@@ -237,17 +237,23 @@ fn an_update_keeps_no_successor_that_has_made_way_for_late_data() {
 /// Drains the first host, whose replica first writes to its volume while it stops. Returns the operation and the replica.
 fn saved_in_drain() -> (Harness, u64, Uuid) {
     let mut harness = running(typed(1));
+    let started = ReplicaStatus { has_volumes: true, ..ReplicaStatus::default() };
+    report(&mut harness, TaskState::Running, started);
     let number = submit(&mut harness, drain(FIRST, false)).expect("admitted");
     let empty = ReplicaStatus { has_volumes: true, ..found(Contents::Empty, false) };
     report(&mut harness, TaskState::Running, empty.clone());
     let id = first(&harness).replica.expect("a replica").id;
-    start_successor(&mut harness);
+    for _ in 0..30 {
+        harness.pass_ms(1000);
+    }
+    assert!(matches!(&harness.instances(ID)[..], [only] if only.stopping.is_some()));
     report(&mut harness, TaskState::Killed, ReplicaStatus { has_data: true, ..empty });
     assert_eq!((hosts(&mut harness), verdict(&harness, number)), (vec![], None));
     assert!(matches!(
         waits_of(&harness, number)[..],
         [Wait::Transfer { .. }, Wait::Recovery { .. }]
     ));
+    assert!(super::reason(&harness, ID).is_some_and(|it| it.contains("are being moved")));
     (harness, number, id)
 }
 

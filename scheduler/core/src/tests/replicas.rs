@@ -178,10 +178,12 @@ fn with_unwritten_volumes() -> (Harness, AgentId, Replica) {
 }
 
 #[test]
-fn unwritten_volumes_allow_an_update_without_downtime() {
-    let (mut harness, ..) = with_unwritten_volumes();
+fn a_replica_with_unwritten_volumes_stops_before_its_successor_starts() {
+    let (mut harness, agent, _) = with_unwritten_volumes();
+    let report = crate::drain::departures(harness.state(), crate::Host::view(&harness.host), agent);
+    assert_eq!(report[0].treatment, crate::drain::Treatment::Restart);
     harness.deploy(ID, kept(2), ONE);
-    harness.run(12, |it| assert!(it.serving(ID) >= 1));
+    harness.run(12, |it| assert!(it.instances(ID).len() <= 1));
     assert_eq!(fingerprints(&harness, ID), [2]);
 }
 

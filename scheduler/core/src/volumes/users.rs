@@ -37,6 +37,12 @@ pub(crate) fn reservations<'a>(
     mounted(state, service, instance).filter_map(|it| it.labels)
 }
 
+/// Returns whether a transfer of one of an instance's volumes has begun.
+pub(crate) fn is_transferred(state: &State, service: &Service, instance: &Instance) -> bool {
+    let mut all = state.platform.backups.active();
+    all.any(|(_, transfer)| reservations(state, service, instance).any(|it| transfer.includes(it)))
+}
+
 /// Returns whether a transfer keeps an instance from one of its volumes.
 pub(crate) fn is_held(state: &State, service: &Service, instance: &Instance) -> bool {
     let backups = &state.platform.backups;
