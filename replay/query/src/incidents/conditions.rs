@@ -67,7 +67,7 @@ pub(super) fn describe(search: &Search<'_>, condition: &Condition, until: u64) -
     let Condition { problem, start, end, .. } = condition;
     let end = end.map(|end| end.0).filter(|end| *end <= until);
     let is_clearing =
-        end.is_none() && search.live.is_some_and(|it| (it.is_clearing)(&problem.key()));
+        condition.end.is_none() && search.live.is_some_and(|it| (it.is_clearing)(&problem.key()));
     let peers = problem.peers.iter().map(ToString::to_string).collect();
     let condition = Some(ConditionClues { is_open: end.is_none() && !is_clearing, peers });
     let is_public =

@@ -54,8 +54,8 @@ const WITHOUT_LEADER: &str =
 struct Reader {
     master: Arc<Master>,
     context: Context,
-    /// Finding these checks every host, so only a report with an open condition does it.
-    clearing: OnceLock<BTreeSet<Arc<str>>>,
+    /// See [`lasting`]. It checks every host, so only a report with an open condition calls it.
+    lasting: OnceLock<Option<BTreeSet<Arc<str>>>>,
 }
 
 impl Reader {
@@ -65,8 +65,10 @@ impl Reader {
             let plaintext = self.master.keyring.open(COMMAND_CONTEXT, sealed).ok()?;
             Some(String::from_utf8_lossy(&plaintext).into_owned())
         };
-        let is_clearing =
-            |key: &str| self.clearing.get_or_init(|| clearing(&self.master)).contains(key);
+        let is_clearing = |key: &str| {
+            let lasting = self.lasting.get_or_init(|| lasting(&self.master));
+            lasting.as_ref().is_some_and(|keys| !keys.contains(key))
+        };
         let context = self.context.clone();
         read(&Live { may_read: &may_read, open: &open, context, is_clearing: &is_clearing })
     }
@@ -93,7 +95,7 @@ pub(super) async fn handle(
     let (now, permissions) = (master.now(), caller::permissions(master, parts));
     let context =
         Context { now, seed: 0, principal: None, settings: master.queries.settings.clone() };
-    let reader = Arc::new(Reader { master: master.clone(), context, clearing: OnceLock::new() });
+    let reader = Arc::new(Reader { master: master.clone(), context, lasting: OnceLock::new() });
     let own = reader.clone();
     let read = move |engine: &Engine, request: &Request| {
         own.with_live(request, |live| engine.list_incidents(request, live))
@@ -124,16 +126,14 @@ pub(super) async fn handle(
     Ok(body::json(serde_json::to_vec(&report).unwrap_or_default()))
 }
 
-/// Lists the keys of the open conditions whose problems are absent now.
-fn clearing(master: &Master) -> BTreeSet<Arc<str>> {
+/// Lists the keys of the open conditions whose problems may still be present. Only the leader knows them.
+fn lasting(master: &Master) -> Option<BTreeSet<Arc<str>>> {
+    matches!(master.leadership.now(), LeaderStatus::Leading(_)).then_some(())?;
     let snapshot = Snapshot::latest(master);
     let (state, view) = (&snapshot.machines.scheduler, snapshot.view());
     let open = &state.platform.conditions.open;
-    if open.is_empty() || !matches!(master.leadership.now(), LeaderStatus::Leading(_)) {
-        return BTreeSet::new();
-    }
     let survey = Survey::new(state, view, Some(&conditions::collect(master, state, view)));
-    open.keys().filter(|key| survey.verdict(key).is_none()).cloned().collect()
+    Some(open.keys().filter(|key| survey.verdict(key).is_some()).cloned().collect())
 }
 
 /// Returns the leader's response, if it sends one in time.
