@@ -210,7 +210,7 @@ impl Namespace {
                     let body = SharedDirectory { path, read_only };
                     let shared = leader.call(routes::SHARE.at(&name).with(&body)).await;
                     shared.context("cannot share the directory")?;
-                    say(&format!("members of {name} can use --mount {}", mount_flag(&body)));
+                    announce_share(&name, &body);
                 }
                 Verb::Unshare { name, path } => {
                     let body = SharedDirectory { path, read_only: false };
@@ -412,5 +412,14 @@ impl fmt::Display for Shown {
             ],
         )?;
         section(f, &it.members.iter().map(MemberRow).collect::<Vec<_>>())
+    }
+}
+
+fn announce_share(name: &str, directory: &SharedDirectory) {
+    say(&format!("members of {name} can use --mount {}", mount_flag(directory)));
+    if !directory.read_only {
+        say(
+            "each host must have it on a nosuid mount, or below a directory that only root can enter",
+        );
     }
 }

@@ -122,8 +122,10 @@ impl fmt::Display for Report {
         let evacuating = (service.evacuating > 0)
             .then(|| format!("{} instances wait for their replacements", service.evacuating));
         let failure = service.last_failure.as_ref();
-        let failure = failure
-            .map(|it| format!("{} on {} at {}: {}", it.state, it.host, it.timestamp, it.message));
+        let failure = failure.map(|it| {
+            let host = if it.host.is_empty() { "a removed host" } else { &it.host };
+            format!("{} on {host} at {}: {}", it.state, it.timestamp, it.message)
+        });
         let images = self.service.versions.first().map_or_default(|it| it.images.join(", "));
         let ingress = self.ingress.as_ref().map_or_default(Summary::of);
         fields(
