@@ -491,6 +491,7 @@ export type JobSummary = {
 export type JobUsage = { attempts: number; cpuSeconds: number; peakMemoryBytes: number; };
 export type Jobs = { details?: Array<Job>; jobs: Array<JobSummary>; };
 export type JoinToken = { expires_ms: number; id: string; role: Role; token?: string | null; };
+export type KeptContainer = { host: string; replica: number; service: string; };
 export type KeptCopies = { copies: Array<KeptCopy>; unlistedHosts: Array<string>; };
 export type KeptCopy = {
   bytes: number | null;
@@ -1180,7 +1181,13 @@ export type VolumeTransfer = {
   phase: string;
   volumes: Array<string>;
 };
-export type Volumes = { acceptsMetadata: boolean; hasLevel7: boolean; hasLevel8: boolean; volumes: Array<Volume2>; };
+export type Volumes = {
+  acceptsMetadata: boolean;
+  hasLevel7: boolean;
+  hasLevel8: boolean;
+  keptContainers: Array<KeptContainer>;
+  volumes: Array<Volume2>;
+};
 export type Webhook = {
   delivered: number;
   dropped: number;

@@ -44,6 +44,8 @@ def run(mesolith: str, _: random.Random) -> None:
         hosts.all[1].join(hosts.token(), f"--agent-flag=--resources={RESOURCES}")
         eventually("the stateless replicas", lambda: layout(site, "site/web") == layout(site, "site/worker") == [1, 1])
         eventually("the undone move", lambda: "replica 3 is stopped with its files" in why("saver"))
+        warnings = site.bob.run("compose", "--namespace=blog", "ps", cwd=directory).stderr
+        assert warnings.count("has a stopped container") == 1 and "scale /blog/site/saver 3`" in warnings, warnings
         compose("up", "--wait")
         assert [layout(site, f"site/{name}") for name in ("writer", "cache", "saver")] == [[2, 0]] * 3
         assert "has written data outside volumes" in why("writer") and "data in memory" in why("cache"), why("writer") + why("cache")

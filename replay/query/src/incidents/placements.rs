@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use event_log::incidents::{Incident, Report};
 use history::IndexKey;
 use scheduler_core::model::{Service, Uuid};
-use scheduler_core::services::container_data::{is_spare, obstacle, rescued};
+use scheduler_core::services::container_data::{obstacle, spare_replicas};
 use scheduler_core::{Event, Record};
 use statemachine::{AgentId, TaskId, Time};
 
@@ -77,8 +77,7 @@ fn staying(service: &Service, at: u64) -> Option<Incident> {
     let hosts: BTreeSet<_> = service.instances.values().map(|instance| instance.agent).collect();
     let is_crowded = hosts.len() < service.instances.len()
         || hosts.len() > 1 && !service.current.spec.needs.preferences.is_empty();
-    let spare = rescued(service, &service.current)
-        .find(|(_, replica)| is_spare(&service.current, *replica));
+    let spare = spare_replicas(service).next();
     let obstacle = obstacle(service).filter(|_| is_crowded || spare.is_some())?;
     let kept = spare.map(|(_, replica)| {
         format!(

@@ -32,6 +32,7 @@ pub(super) fn routes() -> Vec<Route> {
 fn list(context: Context<'_>, _: &str) -> Result<Volumes, Error> {
     Ok(Volumes {
         volumes: views::visible(context).map(|it| views::volume(context, &it)).collect(),
+        kept_containers: views::kept_containers(context),
         accepts_metadata: true,
         has_level_7: true,
         has_level_8: context.view.cluster.cluster.feature_level

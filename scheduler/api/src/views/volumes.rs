@@ -5,12 +5,25 @@ use std::collections::BTreeMap;
 use routes::types::{self, Undefined, WorkloadKind};
 use scheduler_admission::Context;
 use scheduler_core::model::Workload;
+use scheduler_core::services::container_data::spare_replicas;
 use scheduler_core::template::{Template, Volume};
 use scheduler_core::volumes::{Listed, VolumeState, list, stray_tasks};
 
 pub(crate) fn visible(context: Context<'_>) -> impl Iterator<Item = Listed> {
     let all = list(context.state, context.view.cluster).into_iter();
     all.filter(move |it| context.may_view_volume(it))
+}
+
+pub(crate) fn kept_containers(context: Context<'_>) -> Vec<types::KeptContainer> {
+    let services = context.state.services.values().filter(|it| context.may_view_service(it));
+    let all = services.flat_map(|service| {
+        spare_replicas(service).map(move |(last, replica)| types::KeptContainer {
+            service: service.id.to_string(),
+            replica: replica.number,
+            host: context.hostname(last.agent).into(),
+        })
+    });
+    all.collect()
 }
 
 pub(crate) fn volume(context: Context<'_>, volume: &Listed) -> types::Volume {

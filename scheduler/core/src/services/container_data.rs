@@ -169,7 +169,7 @@ pub(super) fn is_usurper(
 }
 
 /// Iterates over the rescued replicas that do not run, and that `version` can still start.
-pub fn rescued<'a>(
+pub(crate) fn rescued<'a>(
     service: &'a Service,
     version: &'a Version,
 ) -> impl Iterator<Item = (&'a Instance, Replica)> {
@@ -178,8 +178,13 @@ pub fn rescued<'a>(
     })
 }
 
+/// Iterates over the rescued replicas whose files no running container has.
+pub fn spare_replicas(service: &Service) -> impl Iterator<Item = (&Instance, Replica)> {
+    rescued(service, &service.current).filter(|(_, replica)| is_spare(&service.current, *replica))
+}
+
 /// Returns whether a rescued replica runs again only if its service is scaled up, or loses another.
-pub fn is_spare(version: &Version, replica: Replica) -> bool {
+pub(super) fn is_spare(version: &Version, replica: Replica) -> bool {
     replica.is_rescued && matches!(version.scale, Scale::Count(count) if replica.number > count)
 }
 

@@ -37,12 +37,21 @@ pub struct MoveVolumes {
 body! {
     pub struct Volumes {
         pub volumes: Vec<Volume>,
+        pub kept_containers: Vec<KeptContainer>,
         /// Always `true`: files can have metadata, and a group volume an `origin`, a `subpath` and a `host`.
         pub accepts_metadata: bool,
         /// Always `true`: networks can be private, and a group volume can have a `kind` and `prunes`.
         pub has_level_7: bool,
         /// Whether every master keeps a closed project closed.
         pub has_level_8: bool,
+    }
+
+    /// A stopped container with files, whose replica has started on another host without them.
+    pub struct KeptContainer {
+        pub service: String,
+        /// Its number, to which the service must be scaled to start it.
+        pub replica: u32,
+        pub host: String,
     }
 
     /// A persistent volume of the built-in scheduler.

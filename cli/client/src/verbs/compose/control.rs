@@ -6,6 +6,7 @@ use anyhow::ensure;
 use clap::Args;
 use routes::types::{ControlAction, ControlGroup, ServiceState, Started};
 
+use super::leftovers::warn_of_unused_data;
 use super::project::ProjectFlags;
 use super::up::Timeout;
 use crate::client::Leader;
@@ -76,6 +77,19 @@ pub(super) async fn control(
     flags.deploy(leader, &[Submission::new(routes::CONTROL_GROUP.at(group).with(body))]).await
 }
 
+/// Like [`control`], for services that start again. A replica whose host is full gets a new container.
+async fn start(
+    leader: &Leader,
+    group: &str,
+    body: &ControlGroup,
+    timeout: Timeout,
+) -> anyhow::Result<ExitCode> {
+    let code = control(leader, group, body, timeout).await?;
+    let ids: Vec<&str> = body.services.iter().map(String::as_str).collect();
+    warn_of_unused_data(leader, group, &ids).await?;
+    Ok(code)
+}
+
 /// Stop services, and keep their containers for `start`
 #[derive(Debug, Args)]
 pub(super) struct Stop {
@@ -112,7 +126,7 @@ impl Start {
         flags: &ProjectFlags,
     ) -> anyhow::Result<ExitCode> {
         let (group, body) = self.selection.request(leader, flags, ControlAction::Start).await?;
-        control(leader, &group, &body, self.selection.timeout).await
+        start(leader, &group, &body, self.selection.timeout).await
     }
 }
 
@@ -179,6 +193,6 @@ impl Restart {
                 return Ok(code);
             }
         }
-        control(leader, &group, &body, timeout).await
+        start(leader, &group, &body, timeout).await
     }
 }

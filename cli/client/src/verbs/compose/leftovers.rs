@@ -1,7 +1,7 @@
 //! Names what a deployment has left out: edits that would overwrite data, and data that no instance has.
 
 use compose::Workload;
-use routes::types::{Volume, VolumeState, Volumes};
+use routes::types::{KeptContainer, Volume, VolumeState, Volumes};
 use scheduler_core::template::VolumeKind;
 use task_launch::stored;
 
@@ -43,13 +43,22 @@ pub(super) async fn warn_of_skipped_edits(
     Ok(is_stale)
 }
 
-/// Warns of the volumes with data that these services of a group do not mount: former anonymous ones, and namesakes.
+/// Warns of the data that these services of a group do not use: kept containers, former anonymous volumes, and namesakes.
 pub(super) async fn warn_of_unused_data(
     leader: &Leader,
     group: &str,
     ids: &[&str],
 ) -> anyhow::Result<()> {
-    let Volumes { volumes, .. } = leader.call(routes::VOLUMES).await?;
+    let Volumes { volumes, kept_containers, .. } = leader.call(routes::VOLUMES).await?;
+    for KeptContainer { service, replica, host } in kept_containers {
+        if ids.contains(&&*service) {
+            say(&format!(
+                "warning: {service} has a stopped container on {} with files that its others lack; \
+                 `mesolith service scale {service} {replica}` starts it, and the next update deletes it",
+                plain(&host)
+            ));
+        }
+    }
     for volume in volumes.iter().filter(|it| it.state == VolumeState::Retained) {
         if let Some(id) = owner(volume).filter(|id| ids.contains(id)) {
             let (group, name) = (&volume.service, &volume.name);
