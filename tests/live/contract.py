@@ -33,7 +33,8 @@ class Session(threading.local):
         text = response.read().decode(errors="replace")
         if response.status == 307:
             self.connect(hosts, urllib.parse.urlsplit(response.getheader("Location")).netloc)
-        else:
+        elif response.status in (200, 404):
+            # After any other response, the connection's certificate may be one that a rotation of the CA has replaced.
             self.connection = connection
         return response.status, text
 
