@@ -95,6 +95,12 @@ impl Leader {
             .concat())
     }
 
+    /// Also tries these masters, after the configured ones.
+    pub(crate) fn with_masters(mut self, masters: Vec<Address>) -> Self {
+        self.sources.push(MasterSource::Addresses(masters));
+        self
+    }
+
     /// Retries for this long even while no master is reachable.
     pub(crate) fn with_retry_timeout(self, retry_timeout: Duration) -> Self {
         Self { retry_timeout: Some(retry_timeout), ..self }

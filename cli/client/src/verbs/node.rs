@@ -226,6 +226,9 @@ async fn remove(
         return operation::dry_run(&leader, submission).await;
     }
     let before = leader.call(routes::NODES).await?;
+    // The node may have the only master that this client knows.
+    let masters = leader.call(routes::AUTHORITY).await?.masters;
+    let leader = leader.with_masters(masters.iter().filter_map(|it| it.parse().ok()).collect());
     operation::follow(&leader, &leader.call(submission).await?.operation, None).await?;
     say(&format!("removed node '{name}'; to clean up its host, run `mesolith leave` there"));
     if before.nodes.iter().any(|node| node.name == name && node.role == pki::Role::Master) {
