@@ -1,6 +1,7 @@
 //! A simulated user of a member set whose update policy alone would stop all members at once.
 
 use scheduler_api::Api;
+use scheduler_core::model::Service;
 use serde_json::json;
 
 use super::Program;
@@ -42,8 +43,16 @@ fn typed(method: &str, path: String, env: &mut Environment) -> UserRequest {
         .with("force", &true)
 }
 
-/// Once the faults have ended, deploys a fix for a bad release, or defines the service again if a restore has lost it. If
-/// `is_leaving`, removes it.
+/// Returns whether a member that was healthy fails its check, which never kills it.
+fn has_hung_member(service: &Service) -> bool {
+    let tasks = service.instances.values().flat_map(|it| &it.tasks);
+    tasks
+        .filter_map(|it| it.health.as_ref())
+        .any(|it| it.failures > 0 && it.first_success.is_some())
+}
+
+/// Once the faults have ended, deploys a fix for a bad release or a hung member, or defines the service again if a restore has
+/// lost it. If `is_leaving`, removes it.
 pub(super) fn tick(is_leaving: bool, quorum: &Quorum, env: &mut Environment) {
     let is_good = |command| serde_json::to_string(command).is_ok_and(|text| text.contains("Good"));
     let is_due = match service(&env.oracle, ID) {
@@ -53,6 +62,7 @@ pub(super) fn tick(is_leaving: bool, quorum: &Quorum, env: &mut Environment) {
         }
         Some(known) => {
             !known.current.spec.template.containers.iter().all(|it| is_good(&it.command))
+                || known.rollout.is_none() && has_hung_member(known)
         }
         None => env.oracle.workloads.restores > 0 && env.oracle.workloads.count(ID).0 > 0,
     };
