@@ -97,6 +97,10 @@ fn held_numbers(members: &[Member<'_>], version: &Version) -> BTreeSet<u32> {
         it.standing == Standing::Current
             || it.instance.reservation.is_some()
             || it.instance.passes_data_to(version)
+            || it
+                .instance
+                .replica
+                .is_some_and(|own| own.has_volumes && own.renewed_at != Some(version.restarted_at))
     });
     holders.filter_map(|it| Some(it.instance.replica?.number)).collect()
 }

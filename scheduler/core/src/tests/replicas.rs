@@ -188,6 +188,17 @@ fn a_replica_with_unwritten_volumes_stops_before_its_successor_starts() {
 }
 
 #[test]
+fn an_added_replica_does_not_take_the_number_of_one_with_unwritten_volumes() {
+    let (mut harness, ..) = with_unwritten_volumes();
+    harness.deploy(ID, kept(2), Scale::Count(2));
+    harness.run(12, |it| {
+        let all = it.instances(ID);
+        assert!(all.iter().filter(|own| own.slot() == 1).count() <= 1, "{all:?}");
+    });
+    assert_eq!(fingerprints(&harness, ID), [2, 2]);
+}
+
+#[test]
 fn a_replica_waits_for_a_host_that_cannot_report_its_first_write() {
     for is_renewed in [false, true] {
         let (mut harness, agent, replica) = with_unwritten_volumes();
