@@ -92,7 +92,7 @@ fn treatment(service: &Service, agent: AgentId) -> Treatment {
         Treatment::Stop
     } else if version.spec.is_exclusive
         || version.spec.lifecycle.step
-        || service.replicas().any(|(_, replica)| replica.has_volumes)
+        || service.replicas().any(|(instance, _)| instance.has_anonymous_volumes())
     {
         Treatment::Restart
     } else {

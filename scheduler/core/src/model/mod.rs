@@ -16,6 +16,7 @@ mod hold;
 mod id;
 mod images;
 mod indexes;
+mod instance;
 mod job;
 mod job_task;
 mod masking;
@@ -59,6 +60,7 @@ pub use hold::{CapacityHold, Urgency};
 pub use id::{PATH_BYTES_MAX, Path, PathError, Uuid, children_prefix};
 pub use images::{Images, RunningImage};
 pub use indexes::Indexes;
+pub use instance::{Health, Instance, InstanceTask, Silence, StopCause, Stopping};
 pub use job::{
     Attempt, AttemptEnd, HISTORY_MAX, Job, JobName, JobSpec, Missed, Overlap, RESULTS_MAX,
     Recurrence, RetryPolicy, Run, RunCause, RunOutcome, Schedule, Skip, Timetable, Totals, Trigger,
@@ -78,10 +80,7 @@ pub(crate) use round::INHERITED_BYTES_MAX;
 pub use round::{ARRIVALS_MAX, Parameters, Round, Rounds};
 pub use run::{ArchivedRun, Input, Revision, RunPolicy, Selection};
 pub use scaling::{Metric, ScaleLimit, ScaleStep, Scaling};
-pub use service::{
-    Backoff, FailedUpdate, Failure, Health, Instance, InstanceTask, Service, Silence, StopCause,
-    Stopping, VERSIONS_MAX, Version,
-};
+pub use service::{Backoff, FailedUpdate, Failure, Service, VERSIONS_MAX, Version};
 pub use spec::{
     BackoffPolicy, Implied, Kind, Origin, Scale, Spec, TaskPolicy, UnreachablePolicy, UpdatePolicy,
 };

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use statemachine::{TaskId, Time};
 
-use super::service::{Instance, Service, Version};
+use super::instance::Instance;
+use super::service::{Service, Version};
 use super::spec::Spec;
 use super::trial::ServerErrors;
 

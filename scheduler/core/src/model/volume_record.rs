@@ -6,9 +6,9 @@ use bytes::Bytes;
 use statemachine::{AgentId, Principal, Role, Time};
 
 use super::id::{Path, Uuid};
+use super::instance::{Instance, StopCause};
 use super::needs::Needs;
 use super::replica::Replica;
-use super::service::{Instance, StopCause};
 use crate::template::VolumeKind;
 
 /// The volumes of one reservation. The module `stored` has its stored form.

@@ -96,11 +96,7 @@ fn held_numbers(members: &[Member<'_>], version: &Version) -> BTreeSet<u32> {
     let holders = members.iter().filter(|it| {
         it.standing == Standing::Current
             || it.instance.reservation.is_some()
-            || it.instance.passes_data_to(version)
-            || it
-                .instance
-                .replica
-                .is_some_and(|own| own.has_volumes && own.renewed_at != Some(version.restarted_at))
+            || it.instance.passes_volumes_to(version)
     });
     holders.filter_map(|it| Some(it.instance.replica?.number)).collect()
 }

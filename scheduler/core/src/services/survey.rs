@@ -140,12 +140,10 @@ pub(super) fn never_surges(version: &Version) -> bool {
         || version.spec.has_homes()
 }
 
-/// Returns whether any instance must stop before its successor can have its data or its container. A volume that is still
-/// empty counts, because a program may save its memory when it stops.
+/// Returns whether any instance must stop before its successor can have its data or its container.
 fn is_handed_over(service: &Service, version: &Version) -> bool {
-    service.replicas().any(|(instance, replica)| {
-        replica.has_volumes
-            || instance.may_have_data()
+    service.replicas().any(|(instance, _)| {
+        instance.has_anonymous_volumes()
             || !instance.is_stopped()
                 && service.is_outdated(instance, version)
                 && service.keeps_container(instance, version)

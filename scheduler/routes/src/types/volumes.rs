@@ -46,7 +46,7 @@ body! {
         pub has_level_8: bool,
     }
 
-    /// A stopped container with files, whose replica has started on another host without them.
+    /// A stopped container with files that the running containers of its service lack.
     pub struct KeptContainer {
         pub service: String,
         /// Its number, to which the service must be scaled to start it.

@@ -86,7 +86,9 @@ async fn start(
 ) -> anyhow::Result<ExitCode> {
     let code = control(leader, group, body, timeout).await?;
     let ids: Vec<&str> = body.services.iter().map(String::as_str).collect();
-    warn_of_unused_data(leader, group, &ids).await?;
+    if let Err(error) = warn_of_unused_data(leader, group, &ids).await {
+        say(&format!("warning: cannot check for data that the services do not use: {error:#}"));
+    }
     Ok(code)
 }
 
