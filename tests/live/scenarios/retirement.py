@@ -53,6 +53,8 @@ def check_results(hosts: Hosts) -> None:
 def check_drain(hosts: Hosts, host: Host) -> None:
     hosts.cli("service", "exec", "photos", "echo image >/home/photo.jpg")
     hosts.cli("service", "exec", "cache", "mkdir -p /home/tmp; echo page >/home/tmp/page; echo 1 >/home/server.pid")
+    # MariaDB's installer does this to one of its programs.
+    hosts.cli("service", "exec", "cache", "chown 0 /bin/sh && chmod 755 /bin/sh")
     command = [hosts.mesolith, "node", "drain", host.name, "--wait"]
     with subprocess.Popen(command, env=hosts.administrator(), stderr=subprocess.PIPE, text=True) as client:
         line = next(line for line in client.stderr if "has files outside its volumes" in line)

@@ -1,12 +1,14 @@
 //! Finds what a replica has outside its volumes, which a move to another agent would lose.
 
-use std::fs;
+use std::fs::{self, File, Metadata};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use agent_shim::container::image_root;
 use agent_sys::file::optional;
+use agent_sys::root::Root;
+use nix::fcntl::OFlag;
 use task_preparation::replica::{Contents, ReplicaStatus};
 
 use super::record::Record;
@@ -36,7 +38,11 @@ impl Replicas {
         let record = self.used_by(container_id)?;
         let (changes, created_at) =
             image_root::kept_changes(&layer(&self.work_dir, &record.launch))?;
-        let scan = |skips: fn(&Path) -> bool| find_data(&record, &changes, created_at, skips);
+        let store = self.images.layers();
+        let image: Vec<Root> =
+            record.layers.iter().flat_map(|name| Root::open(&store.join(name))).collect();
+        let scan =
+            |skips: fn(&Path) -> bool| find_data(&record, &image, &changes, created_at, skips);
         let (contents, is_temporary) =
             match (scan(|path| is_disposable(path) || is_temporary(path)), pid) {
                 (Ok(None), _) if !matches!(scan(is_disposable), Ok(None)) => {
@@ -82,9 +88,19 @@ fn is_temporary(path: &Path) -> bool {
         || is_among(&TEMPORARY_EXTENSIONS, path.extension())
 }
 
+/// Returns whether a file has the size and modification time of the image's. A new owner or mode also copies a file into
+/// the writable layer. `image` has the layers, lowest first.
+fn is_unchanged(image: &[Root], path: &Path, file: &Metadata) -> bool {
+    let version = |it: &Metadata| (it.len(), it.modified().ok());
+    let find = |layer: &Root| layer.find(path, OFlag::O_PATH | OFlag::O_NOFOLLOW).ok();
+    let original = image.iter().rev().find_map(find).and_then(|it| File::from(it).metadata().ok());
+    original.is_some_and(|it| it.is_file() && version(&it) == version(file))
+}
+
 /// Returns the path in the container of a file with data. Empty files are mount points or locks.
 fn find_data(
     record: &Record,
+    image: &[Root],
     changes: &Path,
     created_at: SystemTime,
     skips: fn(&Path) -> bool,
@@ -104,7 +120,11 @@ fn find_data(
                 && metadata.modified()? <= created_at + SETUP_TIME;
             if metadata.is_dir() {
                 pending.push((entry.path(), path));
-            } else if metadata.is_file() && metadata.len() > 0 && !is_setup {
+            } else if metadata.is_file()
+                && metadata.len() > 0
+                && !is_setup
+                && !is_unchanged(image, &path, &metadata)
+            {
                 return Ok(Some(path));
             }
         }
@@ -160,10 +180,41 @@ mod tests {
                 [now + SETUP_TIME, SystemTime::UNIX_EPOCH].into_iter().zip(expected)
             {
                 assert_eq!(
-                    find_data(&record, layer.path(), created_at, is_disposable)?,
+                    find_data(&record, &[], layer.path(), created_at, is_disposable)?,
                     is_data.then(|| Path::new("/").join(file))
                 );
             }
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn a_file_of_the_image_is_data_only_if_it_was_written() -> io::Result<()> {
+        let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
+        let layer_with = |name: &str, text: &str, modified| -> io::Result<tempfile::TempDir> {
+            let layer = tempfile::tempdir()?;
+            fs::write(layer.path().join(name), text)?;
+            File::open(layer.path().join(name))?.set_modified(at(modified))?;
+            Ok(layer)
+        };
+        let layers = [
+            layer_with("tool", "1", 1)?,
+            layer_with("tool", "22", 2)?,
+            layer_with("last", "3", 3)?,
+        ];
+        let image =
+            layers.iter().map(|it| Root::open(it.path())).collect::<io::Result<Vec<_>>>()?;
+        for (name, text, modified, is_data) in [
+            ("tool", "22", 2, false),
+            ("tool", "xx", 9, true),
+            ("tool", "xxx", 2, true),
+            ("tool", "1", 1, true),
+            ("copy", "22", 2, true),
+        ] {
+            let changes = layer_with(name, text, modified)?;
+            let found =
+                find_data(&Record::default(), &image, changes.path(), at(5), is_disposable)?;
+            assert_eq!(found.is_some(), is_data, "{name} {text} {modified}");
         }
         Ok(())
     }
@@ -182,8 +233,13 @@ mod tests {
             let path = layer.path().join(file);
             fs::create_dir_all(path.with_file_name(""))?;
             fs::write(path, "x")?;
-            let found =
-                find_data(&Record::default(), layer.path(), SystemTime::UNIX_EPOCH, is_temporary)?;
+            let found = find_data(
+                &Record::default(),
+                &[],
+                layer.path(),
+                SystemTime::UNIX_EPOCH,
+                is_temporary,
+            )?;
             assert_eq!(found.is_some(), is_data, "{file}");
         }
         Ok(())
