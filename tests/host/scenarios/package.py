@@ -1,7 +1,7 @@
 """Installs, upgrades, removes and purges the package."""
 
 from framework import Scheduler
-from guest import Guest
+from guest import ADDRESS, AGENT, MASTER, Guest, wait
 from testbed import INSTALL, UNITS, Testbed, active_agent, main_pid
 from workloads import Service
 
@@ -11,13 +11,15 @@ def states(guest: Guest, verb: str) -> list[str]:
 
 
 def install(testbed: Testbed) -> None:
-    """Installation starts nothing, and both units run a task without configuration."""
+    """Installation starts nothing, and both units run a task without configuration. Other hosts cannot reach them."""
     guest = testbed.new_host()
     assert guest.run("stat -fc %T /sys/fs/cgroup") == "cgroup2fs"
     assert states(guest, "is-active") == ["inactive"] * 2
     assert states(guest, "is-enabled") == ["disabled"] * 2
     guest.run(f"systemctl start {UNITS}")
-    active_agent(guest)
+    wait("the agent", lambda: " ACTIVE " in guest.attempt("mesolith agent list").stdout)
+    for port in (MASTER, AGENT):
+        assert [guest.succeeds(f"bash -c ': </dev/tcp/{address}/{port}'") for address in ("127.0.0.1", ADDRESS)] == [True, False], port
     assert guest.run("mesolith execute 'cat /proc/self/cgroup'").startswith("0::/mesos/")
     guest.run("systemctl is-active mesolith-containers")
 
