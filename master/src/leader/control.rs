@@ -110,6 +110,9 @@ impl Runner {
                 }
             }
 
+            if C::IS_LINEARIZABLE {
+                self.journal.read_barrier().await.ok()?;
+            }
             self.check(term)?;
             adapter.publish(term, plan.output);
             for (id, order) in plan.started {

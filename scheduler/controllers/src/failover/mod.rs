@@ -56,6 +56,8 @@ impl Controller for Failover {
     type Output = BTreeMap<AgentId, Orders>;
 
     const NAME: &str = "failover";
+    /// The next leader assumes that all earlier grants precede its election.
+    const IS_LINEARIZABLE: bool = true;
 
     fn step(
         &mut self,

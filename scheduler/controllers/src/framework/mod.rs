@@ -32,6 +32,9 @@ pub trait Controller: Default + Send + 'static {
     const NAME: &str;
     /// The time for which the runner coalesces other commits and reports after a round.
     const PAUSE_MS: u64 = 200;
+    /// Whether a round takes effect only if no other leader had been elected when it ended. That costs a heartbeat.
+    /// Otherwise a leader that is cut off continues until it steps down, which can be seconds after the election.
+    const IS_LINEARIZABLE: bool = false;
 
     /// Runs one round. The next follows a commit, a report, an outcome or a time that this round has asked for.
     fn step(
