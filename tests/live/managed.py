@@ -246,6 +246,16 @@ class Hosts:
         nodes = self.nodes()
         return next(it for it in self.all if nodes.get(it.name, {}).get("quorum") == "leader")
 
+    def quorum(self) -> dict:
+        shown = self.cli("quorum", "show", "--json", check=False)
+        return {} if shown.returncode else json.loads(shown.stdout)
+
+    def lead(self, host: Host) -> None:
+        if self.leader() is not host:
+            members = wait("the quorum", self.quorum)["members"]
+            self.cli("quorum", "transfer", next(str(member["node"]) for member in members if member["address"] == host.address))
+        wait(f"{host.name} to lead", lambda: self.leader() is host)
+
     def context(self, certificate: tuple[Path, Path] | None = None) -> ssl.SSLContext:
         """Returns a TLS client configuration that trusts the cluster."""
         context = ssl.create_default_context(cafile=self.masters()[0].work_dir / "node/ca.pem")

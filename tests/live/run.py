@@ -397,6 +397,7 @@ ON_REQUEST |= {"backups-repository": backups_repository.run, "backups-owner": ba
 ON_REQUEST |= {"backups-append-only": backups_repository.run_append_only}
 ON_REQUEST |= {"backups-files": backups_files.run, "backups-storage": backups_storage.run}
 ON_REQUEST |= {"volume-failover": volume_failover.run, "volume-failover-partitions": volume_failover.run_partitions}
+ON_REQUEST |= {"volume-failover-leader": volume_failover.run_leader}
 ON_REQUEST |= {"lost-failover": lost_failover.run, "volume-failover-spared": volume_failover_spared.run}
 ON_REQUEST |= {"upgrade-masters-first": upgrade_proof.run_masters_first, "upgrade-agents-first": upgrade_proof.run_agents_first}
 ON_REQUEST |= {"patroni": patroni.run, "members": members.run, "member-stops": member_stops.run, "soak": soak.run}

@@ -121,7 +121,7 @@ def rows(seed: int) -> list[Row]:
         live("repository", "backups-repository", "backups-owner", "backups-append-only", "backups-storage", "backups-files"),
         live("saved", "backups-saved"),
         live("revoked", "restore-revoked"),
-        live("failover", "volume-failover", "volume-failover-partitions", "volume-failover-spared", "lost-failover"),
+        live("failover", "volume-failover", "volume-failover-leader", "volume-failover-partitions", "volume-failover-spared", "lost-failover"),
         live("traffic", "network-long", "network-vxlan", "uninterrupted", "ingress-long", "ingress-sites", "grpc"),
         live("batch", "mpi", "snakemake", "shares-long"),
         live("operations", "nodes-recovery", "nodes-hour", "shared-hosts", "volume-disk", "why"),

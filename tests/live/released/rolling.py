@@ -1,6 +1,5 @@
 """A managed cluster of the previous release with an application, whose hosts restart with the new binary."""
 
-import json
 
 from cluster import common_index
 from daemons import wait
@@ -25,12 +24,8 @@ class RollingCluster:
         self.application.deploy()
         self.application.check_instances()
 
-    def quorum(self) -> dict:
-        shown = self.hosts.cli("quorum", "show", "--json", check=False)
-        return {} if shown.returncode else json.loads(shown.stdout)
-
     def level(self) -> int:
-        return wait("the quorum", self.quorum)["feature_level"]
+        return wait("the quorum", self.hosts.quorum)["feature_level"]
 
     def wait_for_latest_level(self) -> None:
         wait("the feature level to rise", lambda: self.level() == LATEST_LEVEL)
@@ -42,13 +37,7 @@ class RollingCluster:
         for host in hosts:
             host.stop()
             host.start()
-            wait("the masters to catch up", lambda: common_index(self.quorum()))
-
-    def lead(self, host: Host) -> None:
-        if self.hosts.leader() is not host:
-            members = wait("the quorum", self.quorum)["members"]
-            self.hosts.cli("quorum", "transfer", next(str(member["node"]) for member in members if member["address"] == host.address))
-        wait(f"{host.name} to lead", lambda: self.hosts.leader() is host)
+            wait("the masters to catch up", lambda: common_index(self.hosts.quorum()))
 
     def verify_journals(self) -> None:
         """Stops the masters."""

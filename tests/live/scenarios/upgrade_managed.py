@@ -48,11 +48,11 @@ class Upgrade(RollingCluster):
         first, second, third = self.masters
         with self.operations.backup_in_progress("volumes"):
             self.restart(third)
-            self.lead(third)
+            self.hosts.lead(third)
         self.check("a new leader with released followers")
         self.application.client = self.hosts.mesolith
         self.application.update()
-        self.lead(first)
+        self.hosts.lead(first)
         # A released leader launches what the new CLI and the new leader have defined.
         self.application.replace({"worker"}, "restart", "worker")
         self.application.check_instances()

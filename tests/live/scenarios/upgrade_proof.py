@@ -116,10 +116,10 @@ class Upgrade(RollingCluster):
     def upgrade_masters(self) -> None:
         first, second, third = self.masters
         self.upgrade(third)
-        self.lead(third)
+        self.hosts.lead(third)
         self.check("a new leader with old followers")
         self.upgrade(second)
-        self.lead(first)
+        self.hosts.lead(first)
         self.check("an old leader with new followers")
         assert self.level() == PREVIOUS_LEVEL
         self.upgrade(first)

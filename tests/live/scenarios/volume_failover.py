@@ -25,6 +25,8 @@ from soak.machines import power_off, power_on
 from .backups_faults import finish, start
 from .backups_proof import CREDENTIALS, REPOSITORY, keys_in_s3, start_s3
 
+# The time after its election from which a leader assumes that a silent holder has stopped.
+EXPIRY_SECONDS = 23
 # Longer than a lease and the wait for its expiry.
 OUTAGE_SECONDS = 30
 MAX_LOSS_SECONDS = 120
@@ -43,6 +45,21 @@ def run(mesolith: str, _: Random) -> None:
             check_partition(database, "agent")
             check_move(database)
             check_old_backup(database)
+
+
+def run_leader(mesolith: str, _: Random) -> None:
+    """The leader is cut off with the holder, and steps down long after the next election."""
+    with hosts_with(mesolith, 3, "postgres") as hosts:
+        hosts.environment |= {"MESOLITH_RAFT_ELECTION_TIMEOUT": "6secs"}
+        site = Site(hosts, hosts.all, masters=3)
+        database = Database(site)
+        site.admin("backup", "enable", hosts.directory / "repository")
+        with protected(database):
+            hosts.lead(database.holder())
+            database.await_protection()
+            with checked_failover(database) as (lost, client), partition(site, lost):
+                wait("the end of the lease", lambda: lost not in database.writers(), EXPIRY_SECONDS)
+                await_successor(database, lost, client)
 
 
 def run_partitions(mesolith: str, rng: Random) -> None:
