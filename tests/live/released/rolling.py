@@ -1,6 +1,5 @@
 """A managed cluster of the previous release with an application, whose hosts restart with the new binary."""
 
-
 from cluster import common_index
 from daemons import wait
 from managed import Host, Hosts
