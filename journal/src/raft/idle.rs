@@ -5,12 +5,11 @@ use std::time::Duration;
 use openraft::ServerState;
 
 use crate::raft::run::{JournalContext, RaftInstance};
-use crate::raft::server_watch::ServerWatch;
 use crate::runtime;
 
 /// Waits while this node leads and is the only member.
 async fn wait_for_peers(run: &RaftInstance) {
-    let mut server = ServerWatch::new(&run.raft);
+    let mut server = run.server.watch.subscribe();
     loop {
         let is_alone = {
             let now = server.current();

@@ -12,7 +12,6 @@ use crate::raft::Raft;
 use crate::raft::idle::rest_while_alone;
 use crate::raft::role::MemberRole;
 use crate::raft::run::{JournalContext, RaftInstance};
-use crate::raft::server_watch::ServerWatch;
 use crate::runtime;
 use crate::types::error::Report;
 
@@ -58,7 +57,7 @@ pub(crate) async fn watch(
     role: &mut MemberRole,
 ) -> ExitReason {
     let (mut metrics, mut closed) = (run.raft.metrics(), core.gate.watch());
-    let mut server = ServerWatch::new(&run.raft);
+    let mut server = run.server.watch.subscribe();
     loop {
         let now = metrics.borrow_watched().clone();
         if let Err(reason) = &now.running_state {

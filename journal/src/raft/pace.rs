@@ -6,7 +6,6 @@ use std::time::Duration;
 use openraft::ServerState;
 use tokio::sync::Notify;
 
-use crate::raft::Raft;
 use crate::raft::server_watch::ServerWatch;
 use crate::runtime;
 use crate::types::raft::Vote;
@@ -34,8 +33,8 @@ struct OpenWatch<'a> {
 impl HeartbeatPace {
     /// Handles a watch. Returns `false` as soon as this member does not lead with `vote`, or else `true` after
     /// [`WATCH_DURATION`].
-    pub(crate) async fn hold_watch(&self, raft: &Raft, follower: u64, vote: Vote) -> bool {
-        let mut server = ServerWatch::new(raft);
+    pub(crate) async fn hold_watch(&self, watch: &ServerWatch, follower: u64, vote: Vote) -> bool {
+        let mut server = watch.subscribe();
         let deposed = async {
             loop {
                 let leads = {

@@ -22,6 +22,7 @@ use crate::raft::network::{Admission, Connection, Divergence, Network, Server};
 use crate::raft::pace::HeartbeatPace;
 use crate::raft::repair::{RETRY_TIMEOUT, Repairer};
 use crate::raft::replica::Replica;
+use crate::raft::server_watch::ServerWatch;
 use crate::storage::history::range_in_name;
 use crate::storage::identity::Identity;
 use crate::storage::lineage::Supersession;
@@ -201,6 +202,7 @@ impl JournalContext {
         };
         let server = Server {
             admission: Arc::new(admission),
+            watch: ServerWatch::start(&raft),
             raft: raft.clone(),
             replica: replica.clone(),
             identity,

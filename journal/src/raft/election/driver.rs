@@ -11,7 +11,6 @@ use super::timer::Latency;
 use super::{current_vote, release_leader};
 use crate::raft::idle::rest_while_alone;
 use crate::raft::run::{JournalContext, RaftInstance};
-use crate::raft::server_watch::ServerWatch;
 use crate::runtime;
 use crate::types::lease::VOTE_GUARD;
 use crate::types::raft::{TypeConfig, Vote};
@@ -22,7 +21,7 @@ pub(crate) async fn drive(core: &JournalContext, run: &RaftInstance) {
         biased;
         _ = send_heartbeats(core, run) => {}
         _ = campaign(core, run) => {}
-        () = monitor_leaders(&core.config, &core.network, &run.raft, &run.server.elections) => {}
+        () = monitor_leaders(&core.config, &core.network, &run.server.watch, &run.server.elections) => {}
     }
 }
 
@@ -30,7 +29,7 @@ async fn send_heartbeats(
     core: &JournalContext,
     run: &RaftInstance,
 ) -> Result<(), Fatal<TypeConfig>> {
-    let (pace, mut server) = (&run.server.pace, ServerWatch::new(&run.raft));
+    let (pace, mut server) = (&run.server.pace, run.server.watch.subscribe());
     loop {
         if server.current().state != ServerState::Leader {
             server.changed().await?;
@@ -57,7 +56,7 @@ async fn send_heartbeats(
 
 /// Returns whether all other members watch this leader.
 fn is_watched(core: &JournalContext, run: &RaftInstance) -> bool {
-    let membership = ServerWatch::new(&run.raft).current().membership_config;
+    let membership = run.server.watch.current().membership_config;
     let members = membership.nodes().map(|(node, _)| *node);
     run.server.pace.is_watched_by(members.filter(|node| *node != core.config.node))
 }
@@ -77,7 +76,7 @@ fn review_followers(core: &JournalContext, run: &RaftInstance) {
 
 async fn campaign(core: &JournalContext, run: &RaftInstance) -> Result<(), Fatal<TypeConfig>> {
     let mut vote = current_vote(&run.raft).await?;
-    let mut server = ServerWatch::new(&run.raft);
+    let mut server = run.server.watch.subscribe();
     loop {
         let wait = check_timer(core, run, &mut vote).await?;
         let before = runtime::now();

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use super::{Elections, probe};
-use crate::raft::Raft;
 use crate::raft::network::{Connection, Network, PeerRequest, PeerResponse};
 use crate::raft::pace::WATCH_DURATION;
 use crate::raft::server_watch::ServerWatch;
@@ -18,10 +17,10 @@ const WATCH_RETRY: Duration = Duration::from_secs(1);
 pub(super) async fn monitor_leaders(
     config: &Config,
     network: &Network,
-    raft: &Raft,
+    watch: &ServerWatch,
     elections: &Elections,
 ) {
-    let mut server = ServerWatch::new(raft);
+    let mut server = watch.subscribe();
     loop {
         let monitor = {
             let now = server.current();

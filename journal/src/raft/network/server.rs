@@ -24,6 +24,7 @@ use crate::raft::membership;
 use crate::raft::pace::HeartbeatPace;
 use crate::raft::rebuild::{Receipt, Rejection, StreamStart};
 use crate::raft::replica::Replica;
+use crate::raft::server_watch::ServerWatch;
 use crate::runtime;
 use crate::storage::identity::{Identity, read};
 use crate::storage::snapshot::SnapshotFile;
@@ -37,6 +38,7 @@ use crate::types::transport::{Frames, TransportError};
 #[derive(Clone)]
 pub(crate) struct Server {
     pub(crate) raft: Raft,
+    pub(crate) watch: ServerWatch,
     pub(crate) replica: Replica,
     pub(crate) identity: Arc<RwLock<Identity>>,
     pub(crate) admission: Arc<Admission>,
@@ -97,7 +99,7 @@ impl Server {
             PeerRequest::Ready => Ok(PeerResponse::Ready(self.can_commit().await)),
             PeerRequest::Check => Err(rejection(&"unexpected encoding of a check")),
             PeerRequest::Watch { follower, leader } => {
-                Ok(PeerResponse::Leads(self.pace.hold_watch(&self.raft, follower, leader).await))
+                Ok(PeerResponse::Leads(self.pace.hold_watch(&self.watch, follower, leader).await))
             }
             PeerRequest::Entries { start, end } => self.entries(start, end).await,
         }
