@@ -139,6 +139,8 @@ impl Step<'_> {
                     VolumeRecord { agent, ..VolumeRecord::clone(known) }
                 }
                 (None, None) if state.releases.contains_key(&id) => continue,
+                // Its last report may list volumes that were since destroyed, under its host's next id.
+                (None, None) if !agent.connection.is_connected() => continue,
                 (None, None) => {
                     let tombstone = state.tombstones.get(&id);
                     if tombstone.is_some_and(|it| tombstones::is_former(state, cluster, agent, it))

@@ -28,18 +28,26 @@ fn destroyed_after_a_move(spec: Spec, is_absent: bool) -> (Harness, AgentId) {
     if is_absent {
         harness.host.world.disconnect(source);
     }
-    let deleted = vec![path("a/db")];
-    let change = services::Change { deleted, force: true, ..services::Change::default() };
+    remove(&mut harness, false);
+    wipe(&mut harness);
+    assert_eq!(holders(&harness), [source]);
+    (harness, source)
+}
+
+fn remove(harness: &mut Harness, keeps_volumes: bool) {
+    let (deleted, defaults) = (vec![path("a/db")], services::Change::default());
+    let change = services::Change { deleted, keeps_volumes, force: true, ..defaults };
     harness.request(&services::Command::Change(change)).expect("removed");
-    serving_on(&mut harness);
+    serving_on(harness);
+}
+
+fn wipe(harness: &mut Harness) {
     let wiped: Vec<_> =
         harness.state().retained.values().map(|it| (it.service.clone(), it.id)).collect();
     if !wiped.is_empty() {
         harness.request(&services::Command::Wipe(wiped)).expect("destroyed");
     }
-    serving_on(&mut harness);
-    assert_eq!(holders(&harness), [source]);
-    (harness, source)
+    serving_on(harness);
 }
 
 fn holders(harness: &Harness) -> Vec<AgentId> {
@@ -102,5 +110,29 @@ fn a_destroyed_volume_returns_from_its_backup_and_outdates_the_former_copy() {
         retire(&mut harness);
         harness.deploy("a/db", spec, Scale::Count(1));
         assert_eq!((serving_on(&mut harness), holders(&harness)), (vec![target], vec![target]));
+    }
+}
+
+#[test]
+fn the_former_id_of_a_host_does_not_bring_a_destroyed_volume_back() {
+    for spec in both_kinds() {
+        let mut harness = running(spec.clone());
+        let former = serving_on(&mut harness)[0];
+        let known = harness.cluster().agents[&former].clone();
+        remove(&mut harness, true);
+        harness.host.world.disconnect(former);
+        let mut hello = harness.host.world.hello(None, super::AGENT);
+        hello.description.hostname = known.description.hostname.clone();
+        hello.checkpointed = known.total.converted().cloned().collect();
+        harness.call(hello);
+        serving_on(&mut harness);
+        wipe(&mut harness);
+        assert_eq!(holders(&harness), [former]);
+
+        harness.restart_scheduler();
+        serving_on(&mut harness);
+        assert!(harness.state().retained.is_empty());
+        harness.deploy("a/db", spec, Scale::Count(1));
+        assert_eq!(serving_on(&mut harness).len(), 1);
     }
 }
