@@ -11,7 +11,7 @@ use super::request::{Admitted, Earlier};
 use super::wait::{Done, Wait};
 use crate::host::View;
 use crate::model::operations::{Effect, Plan, Restore, RestoreStage, Target, Verdict, Work};
-use crate::model::{Path, State};
+use crate::model::{Path, Service, State};
 use crate::services::{Rejection, unreported_data};
 use crate::volumes::units::units;
 use crate::volumes::unprotected::unrestorable;
@@ -25,6 +25,12 @@ pub(super) struct Started<'a> {
 
 fn names(transfer: &Transfer) -> Vec<String> {
     transfer.volumes.iter().map(|(volume, _)| volume.describe()).collect()
+}
+
+/// Returns whether a service is meant to run, or still does. A removed member runs until its turn, and can be deployed again.
+fn runs(service: &Service) -> bool {
+    !service.is_removed && !service.current.spec.lifecycle.stopped
+        || service.instances.values().any(|it| it.stopping.is_none() && !it.is_stopped())
 }
 
 /// Returns the time of the data that a restore installs.
@@ -157,9 +163,8 @@ impl Driver for Restore {
         let replaced = parts.filter(|part| transfers.iter().any(|it| it.includes(&part.labels)));
         let users: BTreeSet<Path> =
             replaced.flat_map(|part| &part.users).filter_map(|id| id.parse().ok()).collect();
-        let running = users.into_iter().filter(|id| {
-            state.service(id).is_some_and(|service| !service.current.spec.lifecycle.stopped)
-        });
+        let running =
+            users.into_iter().filter(|id| state.services.get(id).is_some_and(|it| runs(it)));
         let volumes = transfers.iter().flat_map(|transfer| {
             let at = data_time(transfer);
             names(transfer)

@@ -4,14 +4,15 @@ use platform_state::backups::{Command, Phase};
 use statemachine::TaskState;
 
 use super::group_volumes::mounting;
-use super::operations::{drain, run, submit, verdict};
+use super::members::{PEERS, three_peers};
+use super::operations::{drain, plan, run, submit, verdict};
 use super::stateful::database;
-use super::transfers::{both_kinds, request, restores, running, save, serving_on, unit};
-use crate::model::operations::{Restore, RestoreStage, Submission, Verdict, Work};
+use super::transfers::{both_kinds, request, restores, running, save, serving_on};
+use crate::model::operations::{Effect, Restore, RestoreStage, Submission, Verdict, Work};
 use crate::model::{Scale, State};
 use crate::services::{self, Change};
 use crate::testing::{Harness, path};
-use crate::volumes::units::Part;
+use crate::volumes::units::{Part, units};
 
 fn remove(harness: &mut Harness) {
     let deleted = vec![path("a/db")];
@@ -20,8 +21,9 @@ fn remove(harness: &mut Harness) {
 }
 
 fn restore(harness: &mut Harness) -> Submission {
-    save(harness, "first", unit(harness).parts.iter().flat_map(Part::volumes).collect());
-    let stage = RestoreStage::Planned(restores(harness, "/a"));
+    let all = units(harness.state(), harness.cluster());
+    save(harness, "first", all.iter().flat_map(|it| &it.parts).flat_map(Part::volumes).collect());
+    let stage = RestoreStage::Planned(restores(harness, ""));
     let work = Work::Restore(Restore { path: None, skipped: Vec::new(), stage });
     Submission { work, digest: None }
 }
@@ -81,4 +83,17 @@ fn a_transfer_waits_for_a_task_that_has_outlived_its_service() {
     assert!(cause.to_string().contains("still uses the volumes"), "{cause}");
     harness.run(5, |_| ());
     advance(&mut harness, Phase::Installing(agent)).expect("the task has ended");
+}
+
+#[test]
+fn a_restore_interrupts_a_removed_member_that_waits_for_its_turn() {
+    let mut harness = three_peers();
+    let deleted = PEERS[1..].iter().map(|id| path(id)).collect();
+    let change = Change { deleted, keeps_volumes: true, force: true, ..Change::default() };
+    harness.request(&services::Command::Change(change)).expect("removed");
+    let submission = restore(&mut harness);
+    let effects = plan(&harness, &submission).expect("a plan").effects;
+    let interrupted = PEERS.map(|id| effects.contains(&Effect::Interrupted(path(id))));
+    assert_eq!(interrupted, PEERS.map(|id| harness.serving(id) == 1));
+    assert_eq!(interrupted.iter().filter(|it| **it).count(), 2);
 }
