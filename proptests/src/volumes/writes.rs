@@ -40,8 +40,14 @@ impl Writes {
     /// Gives up the writes to a volume if a plan has named it. Returns whether one has.
     pub(super) fn delete(&mut self, id: &str) -> bool {
         let is_named = self.doomed.contains(id);
-        self.newest.retain(|(own, _)| !is_named || own != id);
+        if is_named {
+            self.give_up(id);
+        }
         is_named
+    }
+
+    pub(super) fn give_up(&mut self, id: &str) {
+        self.newest.retain(|(own, _)| own != id);
     }
 
     /// Returns whether the plan of a restore, or the report of a conflict, has named a copy.

@@ -45,6 +45,8 @@ pub(super) struct Contract {
     /// By the numbers of the operations.
     promises: BTreeMap<u64, Promise>,
     killed: BTreeSet<TaskId>,
+    /// The last tick at which each task had a replacement.
+    replaced: BTreeMap<TaskId, u64>,
     /// The tasks whose agents have been out of contact, which the scheduler may replace by itself.
     silent: BTreeSet<TaskId>,
     /// The numbers of the transfers that have begun to install their data.
@@ -56,10 +58,41 @@ impl Promise {
         matches!(self.request, Request::Drain(own, _) if own == agent)
     }
 
+    fn is_recent(&self, site: &Site) -> bool {
+        self.ended.is_none_or(|at| site.ticks <= at + KILL_TICKS)
+    }
+
+    /// Returns whether the manual says that stops of an ended operation still follow.
+    fn outlasts(&self, site: &Site, operation: &Operation) -> bool {
+        let state = site.harness.state();
+        match (&self.request, &operation.verdict) {
+            // The rollback of its release is part of the cancellation.
+            (Request::Copy, Some(Verdict::Cancelled(_))) => {
+                state.project_services(&path(COPY)).any(|it| it.rollout.is_some())
+            }
+            // Its services stay removed, and a member among them may wait for its turn.
+            (Request::Removal(..), Some(Verdict::Cancelled(_) | Verdict::Superseded(_))) => {
+                self.plan.effects.iter().any(|effect| {
+                    matches!(effect, Effect::Removed(Workload::Service(id))
+                        if state.services.get(id).is_some_and(|it| it.is_removed))
+                })
+            }
+            // Only a reactivation ends the draining of an agent.
+            (Request::Drain(agent, _), Some(Verdict::Superseded(_))) => {
+                site.harness.cluster().agents.get(agent).is_some_and(|it| it.is_draining())
+            }
+            _ => false,
+        }
+    }
+
     fn stops(&self, task: &Task) -> bool {
         let service = owner(&task.key.task);
         self.plan.effects.iter().any(|effect| match effect {
             Effect::Offline(id) | Effect::Reduced(id) | Effect::Restarted(id) => {
+                self.drains(task.agent) && id.as_str() == service
+            }
+            // A task that does not run yet serves nobody, so it need not wait for its replacement.
+            Effect::Replaced(id) if task.state != TaskState::Running => {
                 self.drains(task.agent) && id.as_str() == service
             }
             Effect::Interrupted(id)
@@ -89,6 +122,11 @@ impl Promise {
             Effect::VolumeDestroyed(volume) => Some(&**volume),
             _ => None,
         })
+    }
+
+    /// Iterates over the ids of the volumes that it destroys.
+    fn doomed(&self) -> impl Iterator<Item = &String> {
+        self.volumes.iter().filter(|_| self.destroyed().next().is_some())
     }
 
     fn check_success(&self, site: &Site, operation: &Operation) -> Result<(), Violation> {
@@ -162,16 +200,9 @@ impl Contract {
         };
         let silent = cluster.tasks.values().filter(|task| !is_connected(task.agent));
         self.silent.extend(silent.map(|task| task.key.task.clone()));
-        for task in cluster.tasks.values().filter(|task| task.kill.is_some()) {
+        let recent = || self.promises.values().filter(|it| it.is_recent(site));
+        for task in cluster.tasks.values().filter(|task| !self.killed.contains(&task.key.task)) {
             let id = &task.key.task;
-            if !self.killed.insert(id.clone()) || self.silent.contains(id) {
-                continue;
-            }
-            let recent = || {
-                self.promises
-                    .values()
-                    .filter(|it| it.ended.is_none_or(|at| site.ticks <= at + KILL_TICKS))
-            };
             // A replacement that starts first is no disruptive effect, so a drain need not have announced it. Its
             // cancellation may stop a replacement that does not run yet.
             let is_replaced = owner(id).ends_with(STATELESS)
@@ -183,10 +214,18 @@ impl Contract {
                             && recent().any(|it| it.drains(other.agent));
                     other.key.task != *id && owner(&other.key.task) == owner(id) && has_cause
                 });
-            require(is_replaced || recent().any(|it| it.stops(task)), PLANNED, || {
-                format!("{id} is killed")
-            })?;
+            if is_replaced {
+                self.replaced.insert(id.clone(), site.ticks);
+            }
+            // The replacement can be lost between the withdrawal and the kill.
+            let was_replaced =
+                self.replaced.get(id).is_some_and(|at| site.ticks <= at + KILL_TICKS);
+            let is_allowed =
+                self.silent.contains(id) || was_replaced || recent().any(|it| it.stops(task));
+            require(task.kill.is_none() || is_allowed, PLANNED, || format!("{id} is killed"))?;
         }
+        let killed = cluster.tasks.values().filter(|task| task.kill.is_some());
+        self.killed.extend(killed.map(|task| task.key.task.clone()));
         Ok(())
     }
 
@@ -221,7 +260,9 @@ impl Contract {
                 site.note(format_args!("operation {number}: {:?}", operation.verdict));
                 if is_success {
                     promise.check_success(site, operation)?;
+                    // The hosts delete these volumes later, unless they are replaced first.
                     promise.destroyed().for_each(|name| site.ledger.destroy(name));
+                    promise.doomed().for_each(|id| site.ledger.acknowledged.give_up(id));
                     if let Request::Drain(agent, DrainOptions { mark_gone: true, .. })
                     | Request::Retirement(agent, _) = promise.request
                     {
@@ -229,18 +270,11 @@ impl Contract {
                     }
                 }
             }
-            // The rollback of a cancelled copy's release is part of the cancellation.
-            let mut copied = site.harness.state().project_services(&path(COPY));
-            if matches!(
-                (&promise.request, &operation.verdict),
-                (Request::Copy, Some(Verdict::Cancelled(_)))
-            ) && promise.ended.is_some_and(|at| site.ticks <= at + KILL_TICKS)
-                && copied.any(|it| it.rollout.is_some())
-            {
+            if promise.is_recent(site) && promise.outlasts(site, operation) {
                 promise.ended = Some(site.ticks);
             }
-            if (is_success || operation.verdict.is_none()) && promise.destroyed().next().is_some() {
-                doomed.extend(promise.volumes.iter().cloned());
+            if is_success || operation.verdict.is_none() {
+                doomed.extend(promise.doomed().cloned());
             }
         }
         site.ledger.acknowledged.doomed = doomed;
