@@ -17,6 +17,8 @@ use crate::sim_event::UserRequest;
 pub const ID: &str = "/ring/node";
 /// The number of its instances.
 pub const MEMBERS: u8 = 3;
+/// More consecutive failures of a check than the start of a member causes.
+const HUNG_FAILURES: u32 = 10;
 
 /// Deploys a version. With `asks`, each member must allow its stop.
 pub(super) fn deploy(release: Release, asks: bool, quorum: &Quorum, env: &mut Environment) {
@@ -43,12 +45,12 @@ fn typed(method: &str, path: String, env: &mut Environment) -> UserRequest {
         .with("force", &true)
 }
 
-/// Returns whether a member that was healthy fails its check, which never kills it.
+/// Returns whether a member keeps failing its check, which never kills it, and no update is due to replace that member.
 fn has_hung_member(service: &Service) -> bool {
-    let tasks = service.instances.values().flat_map(|it| &it.tasks);
-    tasks
-        .filter_map(|it| it.health.as_ref())
-        .any(|it| it.failures > 0 && it.first_success.is_some())
+    let members = service.instances.values();
+    let kept = members.filter(|it| service.rollout.is_none() || it.version == service.current.at);
+    let mut checks = kept.flat_map(|it| &it.tasks).filter_map(|it| it.health.as_ref());
+    checks.any(|it| it.failures >= HUNG_FAILURES)
 }
 
 /// Once the faults have ended, deploys a fix for a bad release or a hung member, or defines the service again if a restore has
@@ -62,7 +64,7 @@ pub(super) fn tick(is_leaving: bool, quorum: &Quorum, env: &mut Environment) {
         }
         Some(known) => {
             !known.current.spec.template.containers.iter().all(|it| is_good(&it.command))
-                || known.rollout.is_none() && has_hung_member(known)
+                || has_hung_member(known)
         }
         None => env.oracle.workloads.restores > 0 && env.oracle.workloads.count(ID).0 > 0,
     };
