@@ -91,7 +91,7 @@ impl Promise {
             Effect::Offline(id) | Effect::Reduced(id) | Effect::Restarted(id) => {
                 self.drains(task.agent) && id.as_str() == service
             }
-            // A task that does not run yet serves nobody, so it need not wait for its replacement.
+            // A drain may stop a task that is not running yet before its replacement starts.
             Effect::Replaced(id) if task.state != TaskState::Running => {
                 self.drains(task.agent) && id.as_str() == service
             }
